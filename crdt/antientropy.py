@@ -47,7 +47,14 @@ from crdt.exchange import (
     list_marks,
 )
 from crdt.ranges import DIGITS, PLACE_DIGITS, SHORT_BYTES, locate, shorten
-from crdt.replica import ENTRY_BYTES_MAX, Change, ProvenEntry, Replica, ReplicaFull, find_generation
+from crdt.replica import (
+    ENTRY_BYTES_MAX,
+    EntryWithProof,
+    MergeEffect,
+    Replica,
+    ReplicaFull,
+    find_generation,
+)
 from identity.errors import InvalidSchema
 
 PEERS_MAX = 256
@@ -159,7 +166,9 @@ class AntiEntropy:
     fingerprints are derived from it.
     """
 
-    def __init__(self, replica: Replica, on_change: Callable[[Change], None], seed: bytes) -> None:
+    def __init__(
+        self, replica: Replica, on_change: Callable[[MergeEffect], None], seed: bytes
+    ) -> None:
         self._replica = replica
         self._on_change = on_change
         self._seed = seed
@@ -568,8 +577,8 @@ class AntiEntropy:
         if known is None or known.encode() != fork:
             self._report_change(self._replica.merge_fork(fork, author), state)
 
-    def _report_change(self, change: Change, state: _Peer) -> None:
-        if change != Change():
+    def _report_change(self, change: MergeEffect, state: _Peer) -> None:
+        if change != MergeEffect():
             state.has_delivered = True
             state.delivered_tick = self._ticks
             self._on_change(change)
@@ -589,10 +598,10 @@ class AntiEntropy:
         )
 
 
-def _unwrap_entry(author: bytes, carried: CarriedEntry) -> ProvenEntry:
+def _unwrap_entry(author: bytes, carried: CarriedEntry) -> EntryWithProof:
     if carried.entry.header.author != author:
         raise InvalidSchema("an entry of another author than the message is about")
-    return ProvenEntry(carried.entry, carried.proof)
+    return EntryWithProof(carried.entry, carried.proof)
 
 
 def read_count(message: LogRanges, author: bytes) -> int | None:

@@ -19,13 +19,13 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from crdt.directory import Place
-from crdt.reputation import BAD_OFFENCE, BAD_POOR, PPM, PRIOR, Masses
+from crdt.directory import DataAddress
+from crdt.reputation import BAD_OFFENCE, BAD_POOR, PPM, PRIOR, SellerMasses
 from identity import schema
 from identity.errors import InvalidSchema
 from identity.schema import U63, U63_MAX, Key, TimeMs
 
-SUMMARY_ADDRESS = Place("econode", "direct-work")
+SUMMARY_ADDRESS = DataAddress("econode", "direct-work")
 """The namespace and the key of a summary. Earlier releases replicate it without reading it."""
 TALLIES_MAX = 64
 SUMMARY_BYTES_MAX = 6 * 1024
@@ -78,7 +78,7 @@ class WorkTally(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
         pairs = zip(decayed.counts, later.counts, strict=True)
         return WorkTally(self.seller, since_ms, *(min(sum(pair), U63_MAX) for pair in pairs))
 
-    def weigh(self, allowance: int) -> Masses:
+    def weigh(self, allowance: int) -> SellerMasses:
         """The tally's masses, scaled down to `allowance`. A unit of good mass takes a delivered
         call and a paid credit, so trivial calls earn little. A buyer that has caught one wrong
         result cannot vouch for those that it did not check, so it gives no good mass."""
@@ -87,7 +87,7 @@ class WorkTally(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
         good = 0 if self.wrong else earned
         bad = BAD_POOR * self.failed * COUNTED_CALLS_MAX // calls + BAD_OFFENCE * self.wrong
         divisor = max(good + bad, allowance, 1)
-        return Masses(good * allowance // divisor, bad * allowance // divisor)
+        return SellerMasses(good * allowance // divisor, bad * allowance // divisor)
 
 
 class WorkSummary(msgspec.Struct, frozen=True):
@@ -96,10 +96,10 @@ class WorkSummary(msgspec.Struct, frozen=True):
     tallies: Annotated[tuple[WorkTally, ...], msgspec.Meta(max_length=TALLIES_MAX)]
 
 
-class Verdict(NamedTuple):
+class DirectVerdict(NamedTuple):
     """One node's judgement of a seller, from its own tally and those of other buyers."""
 
-    masses: Masses = Masses()
+    masses: SellerMasses = SellerMasses()
     loss_ppm: int = 0
     """The share of runs that an auction expects to be lost, late or wrong."""
     witnesses_ppm: int = 0
@@ -115,8 +115,9 @@ def decode_summary(data: bytes) -> WorkSummary:
     return summary
 
 
-def compute_loss_ppm(masses: Masses) -> int:
-    """The bad share of masses. A short record counts as mostly good. Auctions use `Verdict`."""
+def compute_loss_ppm(masses: SellerMasses) -> int:
+    """The bad share of masses. A short record counts as mostly good. Auctions use
+    `DirectVerdict`."""
     return PPM * masses.bad // (masses.good + masses.bad + PRIOR)
 
 
@@ -129,15 +130,15 @@ def share_allowances(credits: Mapping[bytes, int], me: bytes) -> dict[bytes, int
 
 def compute_masses(
     summaries: Mapping[bytes, Iterable[WorkTally]], allowances: Mapping[bytes, int], now_ms: int
-) -> dict[bytes, Masses]:
+) -> dict[bytes, SellerMasses]:
     """Each seller's masses, from the tallies of each rater. Nobody rates itself."""
-    masses: dict[bytes, Masses] = {}
+    masses: dict[bytes, SellerMasses] = {}
     for rater, tallies in summaries.items():
         for tally in tallies:
             contribution = tally.decay(now_ms).weigh(allowances[rater])
             if tally.seller != rater and (contribution.good or contribution.bad):
-                before = masses.get(tally.seller, Masses())
-                masses[tally.seller] = Masses(
+                before = masses.get(tally.seller, SellerMasses())
+                masses[tally.seller] = SellerMasses(
                     before.good + contribution.good, before.bad + contribution.bad
                 )
     return masses
@@ -164,7 +165,7 @@ def judge_sellers(
     credits: Mapping[bytes, int],
     me: bytes,
     now_ms: int,
-) -> dict[bytes, Verdict]:
+) -> dict[bytes, DirectVerdict]:
     """The verdicts of the node `me`. `credits` has those of each rater, and of `me`."""
     allowances = share_allowances(credits, me)
     voices = share_voices(credits)
@@ -189,7 +190,7 @@ def judge_sellers(
         heard_wrong = _weigh_witnesses(wrong[seller], _UNCONFIRMED_WRONG, heard_share)
         loss_ppm = min(PPM, own_loss + max(min(heard_share, failures_max), heard_wrong))
         witnesses_ppm = wrong[seller] + (_OWN_WITNESSES if mine.wrong else 0)
-        verdicts[seller] = Verdict(masses, loss_ppm, witnesses_ppm)
+        verdicts[seller] = DirectVerdict(masses, loss_ppm, witnesses_ppm)
     return verdicts
 
 

@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 from crdt import log
 from crdt.heads import is_peer
-from crdt.items import AnyItem, Card, Data, Item, decode_item, read_begin
-from crdt.replica import Change, Replica
+from crdt.items import AnyItem, Card, Data, LogItem, decode_item, read_begin
+from crdt.replica import MergeEffect, Replica
 from identity.errors import InvalidBytes
 
 DATA_KEYS_MAX = 1_000
@@ -31,7 +31,7 @@ DATA_BYTES_MAX = 8 * 1024 * 1024
 """The most bytes in all values of one author. A value that would exceed the limit is ignored."""
 
 
-class Place(NamedTuple):
+class DataAddress(NamedTuple):
     """The address of a value in its author's data."""
 
     namespace: str
@@ -48,7 +48,7 @@ class Register:
 
 
 @dataclass(frozen=True, slots=True)
-class Offer:
+class PublishedCard:
     """A seller's card, and the position of the log entry that holds it."""
 
     agent: bytes
@@ -57,7 +57,7 @@ class Offer:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class CommitteeStanding:
     """A seller's standing in a committee: its reputation score, its bond (staked credits), and
     whether it is banned for a proven lie.
     """
@@ -77,7 +77,7 @@ class Query:
     bond_min: int = 0
     price_max: int | None = None
 
-    def matches(self, card: Card, standing: Standing) -> bool:
+    def matches(self, card: Card, standing: CommitteeStanding) -> bool:
         if standing.is_banned:
             return False
         if standing.score_ppm < self.score_min or standing.bonded < self.bond_min:
@@ -100,21 +100,21 @@ class Touched:
 
     author: bytes
     card: bool = False
-    data: frozenset[Place] = frozenset()
+    data: frozenset[DataAddress] = frozenset()
 
 
 @dataclass(slots=True)
 class _AuthorState:
     count: int = 0
     is_frozen: bool = False
-    offer: Offer | None = None
+    offer: PublishedCard | None = None
     data: dict[str, dict[str, Register]] = field(default_factory=dict)
     data_key_count: int = 0
     data_bytes: int = 0
 
-    def list_places(self) -> Iterator[Place]:
+    def list_places(self) -> Iterator[DataAddress]:
         for namespace, registers in self.data.items():
-            yield from (Place(namespace, key) for key in registers)
+            yield from (DataAddress(namespace, key) for key in registers)
 
 
 class Directory:
@@ -123,7 +123,7 @@ class Directory:
     def __init__(self) -> None:
         self._authors: dict[bytes, _AuthorState] = {}
 
-    def follow(self, replica: Replica, change: Change) -> Iterator[Touched]:
+    def follow(self, replica: Replica, change: MergeEffect) -> Iterator[Touched]:
         """Apply the latest change of `replica` step by step, yielding the effect of each."""
         if change.begun is not None:
             author = change.begun.entry.header.author
@@ -163,7 +163,7 @@ class Directory:
             _apply_item(author, item, header)
             card_changed = card_changed or isinstance(item, Card)
             if isinstance(item, Data):
-                places.add(Place(item.namespace, item.key))
+                places.add(DataAddress(item.namespace, item.key))
         begin = read_begin(entry)
         if begin is not None:
             card_dropped, dropped = _forget(author, begin)
@@ -199,7 +199,7 @@ class Directory:
         state = self._authors.get(author)
         return state is not None and state.is_frozen
 
-    def get_offer(self, agent: bytes) -> Offer | None:
+    def get_offer(self, agent: bytes) -> PublishedCard | None:
         """The seller's newest card, even if it has expired or its log is frozen."""
         author = self._authors.get(agent)
         return author.offer if author else None
@@ -208,13 +208,13 @@ class Directory:
         offer = self.get_offer(agent)
         return offer.card if offer else None
 
-    def is_good(self, offer: Offer, now_ms: int) -> bool:
+    def is_good(self, offer: PublishedCard, now_ms: int) -> bool:
         """Whether the offer is valid: it has not expired, and its seller's log is not frozen."""
         return offer.card.expires_ms > now_ms and not self.is_frozen(offer.agent)
 
     def find(
-        self, now_ms: int, query: Query, get_standing: Callable[[bytes], Standing]
-    ) -> list[tuple[Offer, Standing]]:
+        self, now_ms: int, query: Query, get_standing: Callable[[bytes], CommitteeStanding]
+    ) -> list[tuple[PublishedCard, CommitteeStanding]]:
         """The sellers whose card is valid at `now_ms` and matches `query`.
 
         The best score comes first, then the lowest price hint.
@@ -232,7 +232,7 @@ class Directory:
         state = self._authors.get(author)
         return state.data.get(namespace, {}).get(key) if state else None
 
-    def list_data(self, author: bytes) -> Mapping[Place, Register]:
+    def list_data(self, author: bytes) -> Mapping[DataAddress, Register]:
         """The author's data by (namespace, key), ascending."""
         state = self._authors.get(author)
         places = sorted(state.list_places()) if state else []
@@ -250,12 +250,12 @@ class Directory:
         state = self._authors.get(author)
         return state.data_bytes if state else 0
 
-    def list_said(self, author: bytes) -> list[tuple[int, Item]]:
+    def list_said(self, author: bytes) -> list[tuple[int, LogItem]]:
         """The author's current card and data as log items, each with the position of the entry that
         wrote it, sorted by that position.
         """
         state = self._authors.get(author) or _AuthorState()
-        items: list[tuple[int, Item]] = [
+        items: list[tuple[int, LogItem]] = [
             (register.position, Data(namespace, key, register.value))
             for namespace, keys in state.data.items()
             for key, register in keys.items()
@@ -264,16 +264,16 @@ class Directory:
             items.append((state.offer.position, state.offer.card))
         return sorted(items, key=lambda pair: pair[0])
 
-    def has_room(self, author: bytes, place: Place, size: int) -> bool:
+    def has_room(self, author: bytes, place: DataAddress, size: int) -> bool:
         """Whether a value of `size` bytes at `place` is within the author's limits."""
         return _is_within_limits(self._authors.get(author) or _AuthorState(), place, size)
 
 
-def _rank_offer(offer: Offer, standing: Standing) -> tuple[int, int, bytes]:
+def _rank_offer(offer: PublishedCard, standing: CommitteeStanding) -> tuple[int, int, bytes]:
     return -standing.score_ppm, offer.card.price_hint, offer.agent
 
 
-def _is_within_limits(author: _AuthorState, place: Place, size: int) -> bool:
+def _is_within_limits(author: _AuthorState, place: DataAddress, size: int) -> bool:
     keys = author.data.get(place.namespace, {})
     former = keys.get(place.key)
     if former is None:
@@ -285,11 +285,11 @@ def _is_within_limits(author: _AuthorState, place: Place, size: int) -> bool:
 def _apply_item(author: _AuthorState, item: AnyItem, header: log.Header) -> None:
     match item:
         case Card():
-            author.offer = Offer(header.author, item, header.position)
+            author.offer = PublishedCard(header.author, item, header.position)
         case Data(value=None):
-            _remove_value(author, Place(item.namespace, item.key))
+            _remove_value(author, DataAddress(item.namespace, item.key))
         case Data(value=bytes(value)):
-            place = Place(item.namespace, item.key)
+            place = DataAddress(item.namespace, item.key)
             if _is_within_limits(author, place, len(value)):
                 _remove_value(author, place)
                 register = Register(value, header.position, header.time_ms)
@@ -298,13 +298,13 @@ def _apply_item(author: _AuthorState, item: AnyItem, header: log.Header) -> None
                 author.data_bytes += len(value)
 
 
-def _forget(author: _AuthorState, position: int) -> tuple[bool, set[Place]]:
+def _forget(author: _AuthorState, position: int) -> tuple[bool, set[DataAddress]]:
     """Drop the items before `position`. Returns whether the card was dropped, and which values."""
     card_dropped = author.offer is not None and author.offer.position < position
     if card_dropped:
         author.offer = None
     places = {
-        Place(namespace, key)
+        DataAddress(namespace, key)
         for namespace, keys in author.data.items()
         for key, register in keys.items()
         if register.position < position
@@ -314,7 +314,7 @@ def _forget(author: _AuthorState, position: int) -> tuple[bool, set[Place]]:
     return card_dropped, places
 
 
-def _remove_value(author: _AuthorState, place: Place) -> None:
+def _remove_value(author: _AuthorState, place: DataAddress) -> None:
     keys = author.data.get(place.namespace, {})
     register = keys.pop(place.key, None)
     if register is not None:

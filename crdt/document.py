@@ -40,7 +40,7 @@ decimal string.
 _Fields = Mapping[str, str]
 
 
-class Document:
+class LedgerDocument:
     """Updates the Yjs document from ledger events (facts), sellers' cards and peers' data."""
 
     def __init__(self, client_id: int) -> None:

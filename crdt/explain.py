@@ -19,8 +19,8 @@ from crdt.reputation import (
     FOUNDER_GOOD,
     Handed,
     InvalidSnapshot,
-    Masses,
-    Rating,
+    ScoreEvent,
+    SellerMasses,
     compute_handed,
     count_rating,
     make_rating,
@@ -28,7 +28,7 @@ from crdt.reputation import (
 
 
 @dataclass(frozen=True, slots=True)
-class Reason:
+class ScoreReason:
     """One rating that went into the score. `position` and `item` locate its fact in the log.
     `amount` is the task's price, or for a proven lie the bond that the seller lost.
     """
@@ -36,11 +36,11 @@ class Reason:
     position: int
     item: int
     amount: int
-    rating: Rating
+    rating: ScoreEvent
 
 
 @dataclass(frozen=True, slots=True)
-class Period:
+class RatingPeriod:
     """The ratings that one snapshot counted, with the masses before and after it.
 
     `number` and `position` are the snapshot's. They are None for the open period, whose figures are
@@ -49,14 +49,14 @@ class Period:
 
     number: int | None
     position: int | None
-    before: Masses
-    reasons: tuple[Reason, ...]
+    before: SellerMasses
+    reasons: tuple[ScoreReason, ...]
     raters: Mapping[bytes, Handed]
-    after: Masses
+    after: SellerMasses
     score_ppm: int
 
 
-class Explanation:
+class ScoreExplainer:
     """Builds the explanation for one seller, `agent`.
 
     Feed it, in order, the facts of the committee's log after the snapshot `start`. With None it
@@ -66,11 +66,11 @@ class Explanation:
     def __init__(self, agent: bytes, start: Snapshot | None) -> None:
         self._agent = agent
         score = None if start is None else find_score(start, agent)
-        self._masses = Masses() if score is None else Masses(score.good, score.bad)
-        self._reasons: list[Reason] = []
-        self._ratings: list[Rating] = []
+        self._masses = SellerMasses() if score is None else SellerMasses(score.good, score.bad)
+        self._reasons: list[ScoreReason] = []
+        self._ratings: list[ScoreEvent] = []
         """The ratings of all sellers since the newest snapshot."""
-        self._periods: list[Period] = []
+        self._periods: list[RatingPeriod] = []
 
     def apply(self, position: int, item: int, fact: Fact) -> None:
         """Apply the next fact.
@@ -78,7 +78,7 @@ class Explanation:
         Raises InvalidSnapshot if a snapshot contradicts the earlier facts.
         """
         if isinstance(fact, Minted) and fact.founder and fact.account == self._agent:
-            self._masses = Masses(good=FOUNDER_GOOD)
+            self._masses = SellerMasses(good=FOUNDER_GOOD)
         elif isinstance(fact, Snapshot):
             if fact.covers(self._agent):
                 self._close(position, fact)
@@ -86,9 +86,9 @@ class Explanation:
             agent, rating = rated
             self._ratings.append(rating)
             if agent == self._agent:
-                self._reasons.append(Reason(position, item, _get_amount(fact), rating))
+                self._reasons.append(ScoreReason(position, item, _get_amount(fact), rating))
 
-    def get_periods(self) -> tuple[Period, ...]:
+    def get_periods(self) -> tuple[RatingPeriod, ...]:
         """The periods between snapshots, oldest first. The last one is open: it holds the ratings
         since the newest snapshot.
         """
@@ -107,7 +107,7 @@ class Explanation:
         self._reasons = []
         self._ratings = []
 
-    def _make_period(self, number: int | None, position: int | None) -> Period:
+    def _make_period(self, number: int | None, position: int | None) -> RatingPeriod:
         rater_totals = compute_handed(self._ratings)
         reasons = tuple(
             replace(reason, rating=count_rating(reason.rating, rater_totals))
@@ -119,7 +119,9 @@ class Explanation:
             for reason in reasons
             if (rater := reason.rating.rater) is not None
         }
-        return Period(number, position, self._masses, reasons, raters, after, after.score_ppm())
+        return RatingPeriod(
+            number, position, self._masses, reasons, raters, after, after.score_ppm()
+        )
 
 
 def find_score(snapshot: Snapshot, agent: bytes) -> Score | None:

@@ -28,11 +28,11 @@ Address = Annotated[str, msgspec.Meta(min_length=1, max_length=ADDRESS_CHARS_MAX
 """A multiaddr."""
 
 
-class Item(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="kind"):
+class LogItem(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="kind"):
     """Base of all items."""
 
 
-class Card(Item, frozen=True, tag="card"):
+class Card(LogItem, frozen=True, tag="card"):
     """An agent's description of itself; only its newest card counts. `price_hint`, the credits for
     the cheapest task that it does, is not binding."""
 
@@ -44,7 +44,7 @@ class Card(Item, frozen=True, tag="card"):
     expires_ms: TimeMs
 
 
-class WorkReceipt(Item, frozen=True, tag="receipt"):
+class WorkReceipt(LogItem, frozen=True, tag="receipt"):
     """A receipt in which the log's writer grades the work that the account `subject` did in one
     attempt (round) at a task.
     """
@@ -55,7 +55,7 @@ class WorkReceipt(Item, frozen=True, tag="receipt"):
     grade: Grade
 
 
-class Data(Item, frozen=True, tag="data"):
+class Data(LogItem, frozen=True, tag="data"):
     """Sets a key of the writer's application data to `value`; None removes the key."""
 
     namespace: Name
@@ -63,7 +63,7 @@ class Data(Item, frozen=True, tag="data"):
     value: Annotated[bytes, msgspec.Meta(max_length=VALUE_BYTES_MAX)] | None
 
 
-class Begin(Item, frozen=True, tag="begin"):
+class Begin(LogItem, frozen=True, tag="begin"):
     """Discards the writer's log before `position`. Items in that part no longer count, so the
     writer must repeat those that it wants to keep. It is valid only as the first item of an entry
     at `position` or later.
@@ -75,7 +75,7 @@ class Begin(Item, frozen=True, tag="begin"):
 AnyItem = Card | WorkReceipt | Data | Begin
 
 
-def encode_item(item: Item) -> bytes:
+def encode_item(item: LogItem) -> bytes:
     return schema.encode(item)
 
 

@@ -14,13 +14,13 @@ from crdt import log
 from crdt.directory import Directory, Touched
 from crdt.exchange import AntiEntropyMessage, CarriedEntry, LogEntries
 from crdt.heads import sign_head
-from crdt.items import Begin, Item, encode_item
+from crdt.items import Begin, LogItem, encode_item
 from crdt.replica import (
     BEGIN_POSITION_MAX,
     GENERATION_POSITIONS,
     ITEM_OVERHEAD,
-    Change,
-    ProvenEntry,
+    EntryWithProof,
+    MergeEffect,
     Replica,
     ReplicaFull,
     find_generation,
@@ -56,7 +56,7 @@ class OwnLog:
         key: PrivateKey,
         replica: Replica,
         directory: Directory,
-        on_change: Callable[[Change], None],
+        on_change: Callable[[MergeEffect], None],
     ) -> None:
         self._network = network
         self._key = key
@@ -64,10 +64,10 @@ class OwnLog:
         self._replica = replica
         self._directory = directory
         self._on_change = on_change
-        self.unstored: deque[ProvenEntry] = deque()
+        self.unstored: deque[EntryWithProof] = deque()
         """The signed entries that may not be on disk yet, oldest first."""
         self._folded_count = 0
-        self._items_before_fork: list[Item] | None = None
+        self._items_before_fork: list[LogItem] | None = None
         """The card and data as this author knew them before a fork cut entries off."""
         self._renewed_ms: deque[int] = deque(maxlen=RENEWALS_MAX)
 
@@ -77,7 +77,7 @@ class OwnLog:
         is_frozen = self._replica.get_fork(self._me) is not None
         return is_frozen or is_reserved(self._replica.get_count(self._me))
 
-    def fold(self, change: Change) -> Iterator[Touched]:
+    def fold(self, change: MergeEffect) -> Iterator[Touched]:
         """Apply a change of any author's log to the directory, yielding the effects."""
         count = self._replica.get_count(self._me)
         if not self.has_ended:
@@ -146,13 +146,15 @@ class OwnLog:
         )
         return replace(message, entries=stored, fork=None)
 
-    def _list_current_items(self) -> list[Item]:
+    def _list_current_items(self) -> list[LogItem]:
         if self._items_before_fork is not None:
             return self._items_before_fork
         return [item for _, item in self._directory.list_said(self._me)]
 
-    def _sign_and_merge(self, entry: log.Entry, merge: Callable[[ProvenEntry], Change]) -> None:
-        proven = ProvenEntry(entry, sign_head(self._key, self._network, entry.header))
+    def _sign_and_merge(
+        self, entry: log.Entry, merge: Callable[[EntryWithProof], MergeEffect]
+    ) -> None:
+        proven = EntryWithProof(entry, sign_head(self._key, self._network, entry.header))
         change = merge(proven)
         self.unstored.append(proven)
         self._on_change(change)

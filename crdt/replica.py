@@ -83,7 +83,7 @@ class ReplicaFull(EconodeError):
 
 
 @dataclass(frozen=True, slots=True)
-class ProvenEntry:
+class EntryWithProof:
     """An entry and the proof of its head."""
 
     entry: log.Entry
@@ -95,7 +95,7 @@ class ProvenEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class MergeEffect:
     """The effect of a merge.
 
     `entries` were appended to a log, in this order. `fork` is set if a fork proof has frozen a log;
@@ -104,9 +104,9 @@ class Change:
     log's earlier entries are gone.
     """
 
-    entries: tuple[ProvenEntry, ...] = ()
+    entries: tuple[EntryWithProof, ...] = ()
     fork: ForkProof | None = None
-    begun: ProvenEntry | None = None
+    begun: EntryWithProof | None = None
 
 
 @dataclass(slots=True)
@@ -120,19 +120,19 @@ class _AuthorLog:
     """
 
     start: int = 0
-    begin: ProvenEntry | None = None
+    begin: EntryWithProof | None = None
     begin_bytes: int = 0
     """The size of `begin` while it is held apart, because the chain has not reached its position
     yet; else 0.
     """
-    chain: list[ProvenEntry] = field(default_factory=list)
+    chain: list[EntryWithProof] = field(default_factory=list)
     hashes: list[bytes] = field(default_factory=list)
     cumulative_bytes: list[int] = field(default_factory=list)
     size_before: int = 0
     fork: ForkProof | None = None
     former_fork: ForkProof | None = None
     """The latest known fork of an earlier generation. It is evidence only, and stays local."""
-    orphans: dict[int, tuple[bytes, ProvenEntry]] = field(default_factory=dict)
+    orphans: dict[int, tuple[bytes, EntryWithProof]] = field(default_factory=dict)
     orphan_bytes: int = 0
 
     @property
@@ -192,7 +192,7 @@ class _AuthorLog:
         begin = read_begin(entry) if is_peer(entry.header.author) else None
         return self.start if begin is None else max(self.start, begin)
 
-    def add(self, proven: ProvenEntry, digest: bytes) -> None:
+    def add(self, proven: EntryWithProof, digest: bytes) -> None:
         size = proven.count_bytes()
         self.chain.append(proven)
         self.hashes.append(digest)
@@ -257,24 +257,24 @@ class Replica:
         self.preferred: Collection[bytes] = frozenset()
         """Authors whose logs are accepted even when other authors have filled the replica."""
 
-    def merge(self, proven: ProvenEntry) -> Change:
+    def merge(self, proven: EntryWithProof) -> MergeEffect:
         """Merge one entry, and return what has changed. Raises InvalidBytes for an entry that no
         honest author wrote, and ReplicaFull if a limit is reached; the replica is then unchanged.
         """
         header = proven.entry.header
         author = self._authors.get(header.author) or _AuthorLog()
         if author.ignores(header.position):
-            return Change()
+            return MergeEffect()
         head = get_head(header)
         known = author.get_hash(header.position)
         if known == head.hash:
-            return Change()
+            return MergeEffect()
         self._check_entry(proven, head)
         if find_generation(header.position) > author.generation:
             # Any entry but a `Begin` is dropped, and is fetched again after that.
             if header.position <= BEGIN_POSITION_MAX:
                 return self.merge_begin(proven)
-            return Change()
+            return MergeEffect()
         if known is not None:
             proof = author.get_proof(header.position)
             return self._freeze(
@@ -282,7 +282,7 @@ class Replica:
             )
         return self._insert(author, proven, head.hash)
 
-    def merge_begin(self, proven: ProvenEntry) -> Change:
+    def merge_begin(self, proven: EntryWithProof) -> MergeEffect:
         """Skip ahead to where the `proven` entry says that its log begins, if the held part ends
         earlier.
 
@@ -292,11 +292,11 @@ class Replica:
         author = self._authors.get(header.author) or _AuthorLog()
         begin = author.find_begin(proven.entry)
         if begin <= author.count or author.ignores(header.position):
-            return Change()
+            return MergeEffect()
         if header.position > BEGIN_POSITION_MAX:
             raise InvalidSchema(f"no log has {BEGIN_POSITION_MAX} entries")
         if find_generation(begin) != find_generation(header.position):
-            return Change()
+            return MergeEffect()
         head = get_head(header)
         self._check_entry(proven, head)
         size = proven.count_bytes()
@@ -314,11 +314,11 @@ class Replica:
         if author.get_hash(header.position) is None:
             if author.is_next(header):  # must not depend on space among the orphans
                 self._append_to_chain(author, proven, head.hash)
-                return Change((proven, *self._link_orphans(author)), begun=proven)
+                return MergeEffect((proven, *self._link_orphans(author)), begun=proven)
             self._buffer_orphan(author, proven, head.hash)
-        return Change(tuple(self._link_orphans(author)), begun=proven)
+        return MergeEffect(tuple(self._link_orphans(author)), begun=proven)
 
-    def merge_fork(self, data: bytes, wanted: bytes | None = None) -> Change:
+    def merge_fork(self, data: bytes, wanted: bytes | None = None) -> MergeEffect:
         """Merge an encoded fork proof, which must be about the author `wanted` if that is given.
 
         Raises InvalidBytes or ReplicaFull.
@@ -332,10 +332,10 @@ class Replica:
             former = author.former_fork
             if former is None or find_generation(former.position) < generation:
                 author.former_fork = fork
-            return Change()
+            return MergeEffect()
         is_past_fork = author.fork is not None and author.fork.position <= fork.position
         if is_past_fork and generation == author.generation:
-            return Change()
+            return MergeEffect()
         self._admit(fork.author, author)
         return self._freeze(author, fork)
 
@@ -386,7 +386,7 @@ class Replica:
         author_log = self._authors.get(author)
         return author_log.start if author_log else 0
 
-    def get_begin(self, author: bytes) -> ProvenEntry | None:
+    def get_begin(self, author: bytes) -> EntryWithProof | None:
         """The author's entry that says where its log begins; None where that is position 0."""
         author_log = self._authors.get(author)
         return author_log.begin if author_log else None
@@ -454,14 +454,14 @@ class Replica:
 
     def entries_since(
         self, author: bytes, position: int, *, count_max: int, bytes_max: int
-    ) -> list[ProvenEntry]:
+    ) -> list[EntryWithProof]:
         """The author's entries from `position` on, at most `count_max` entries and `bytes_max`
         bytes. The first entry is returned even if it alone exceeds `bytes_max`.
         """
         author_log = self._authors.get(author)
         if author_log is None:
             return []
-        entries: list[ProvenEntry] = []
+        entries: list[EntryWithProof] = []
         size = 0
         for index in range(max(position - author_log.start, 0), len(author_log.chain)):
             size += author_log.chain[index].count_bytes()
@@ -475,7 +475,7 @@ class Replica:
         author_log = self._authors.get(author)
         return (proven.entry for proven in (author_log.chain if author_log else ()))
 
-    def _check_entry(self, proven: ProvenEntry, head: log.Head) -> None:
+    def _check_entry(self, proven: EntryWithProof, head: log.Head) -> None:
         header = proven.entry.header
         items = proven.entry.items
         if len(header.author) not in (16, 32) or len(items) > log.ITEMS_MAX:
@@ -496,18 +496,18 @@ class Replica:
                 raise ReplicaFull(f"{AUTHORS_MAX} authors are here")
             self._authors[author_id] = author
 
-    def _insert(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> Change:
+    def _insert(self, author: _AuthorLog, proven: EntryWithProof, digest: bytes) -> MergeEffect:
         header = proven.entry.header
         if not author.is_next(header):
             self._buffer_orphan(author, proven, digest)
-            return Change()
+            return MergeEffect()
         if not self._has_capacity_for(author, proven):
             raise ReplicaFull("the logs are full")
         self._admit(header.author, author)
         self._append_to_chain(author, proven, digest)
-        return Change((proven, *self._link_orphans(author)))
+        return MergeEffect((proven, *self._link_orphans(author)))
 
-    def _link_orphans(self, author: _AuthorLog) -> Iterator[ProvenEntry]:
+    def _link_orphans(self, author: _AuthorLog) -> Iterator[EntryWithProof]:
         """Append the buffered entries that now extend the chain, as far as the limits allow."""
         while (orphan := author.orphans.get(author.count)) is not None:
             digest, proven = orphan
@@ -519,7 +519,7 @@ class Replica:
             self._append_to_chain(author, proven, digest)
             yield proven
 
-    def _has_capacity_for(self, author: _AuthorLog, proven: ProvenEntry) -> bool:
+    def _has_capacity_for(self, author: _AuthorLog, proven: EntryWithProof) -> bool:
         begin = author.find_begin(proven.entry)
         return self._has_capacity(proven.entry.header.author, author, proven.count_bytes(), begin)
 
@@ -548,7 +548,7 @@ class Replica:
         self._bytes += author.chain_bytes - size
         self._changed_authors.add(author_id)
 
-    def _append_to_chain(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
+    def _append_to_chain(self, author: _AuthorLog, proven: EntryWithProof, digest: bytes) -> None:
         with self._updating_totals(proven.entry.header.author, author):
             begin = author.find_begin(proven.entry)
             author.add(proven, digest)
@@ -559,7 +559,7 @@ class Replica:
             elif author.begin is not None and author.begin.entry == proven.entry:
                 author.begin_bytes = 0
 
-    def _buffer_orphan(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
+    def _buffer_orphan(self, author: _AuthorLog, proven: EntryWithProof, digest: bytes) -> None:
         """Buffer an entry that cannot join the chain yet. If full, drop the one farthest ahead."""
         header = proven.entry.header
         size = proven.count_bytes()
@@ -594,7 +594,7 @@ class Replica:
         for position in list(author.orphans):
             self._drop_orphan(author, position)
 
-    def _freeze(self, author: _AuthorLog, fork: ForkProof) -> Change:
+    def _freeze(self, author: _AuthorLog, fork: ForkProof) -> MergeEffect:
         with self._updating_totals(fork.author, author):
             if find_generation(fork.position) > author.generation:
                 self._end_generation(author)
@@ -609,4 +609,4 @@ class Replica:
                 author.truncate(fork.position)
         for position in [buffered for buffered in author.orphans if buffered >= fork.position]:
             self._drop_orphan(author, position)
-        return Change(fork=fork)
+        return MergeEffect(fork=fork)

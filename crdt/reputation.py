@@ -64,7 +64,7 @@ class InvalidSnapshot(EconodeError):
 
 
 @dataclass(frozen=True, slots=True)
-class Rating:
+class ScoreEvent:
     """One reason for a score: a settlement, or a proven offence (grade byzantine, round -1).
 
     `good` and `bad` are its masses. `counted_ppm` is the share of them that a snapshot has counted,
@@ -92,17 +92,17 @@ class Rating:
 
 
 @dataclass(frozen=True, slots=True)
-class Masses:
+class SellerMasses:
     """A seller's good and bad mass at a snapshot."""
 
     good: int = 0
     bad: int = 0
 
-    def fold(self, counted: Sequence[Rating]) -> Masses:
+    def fold(self, counted: Sequence[ScoreEvent]) -> SellerMasses:
         """The masses at the next snapshot, given the ratings that it counts."""
         good = sum(rating.good_counted for rating in counted)
         bad = sum(rating.bad_counted for rating in counted)
-        return Masses(self.good * 63 // 64 + good, self.bad * 255 // 256 + bad)
+        return SellerMasses(self.good * 63 // 64 + good, self.bad * 255 // 256 + bad)
 
     def score_ppm(self) -> int:
         return PPM * self.good // (self.good + self.bad + PRIOR)
@@ -130,9 +130,9 @@ class _SellerRecord:
     good: int = 0
     bad: int = 0
     score_ppm: int = 0
-    ratings: tuple[Rating, ...] = ()
+    ratings: tuple[ScoreEvent, ...] = ()
     """The newest ratings that a snapshot has counted; see `ReputationView.forget_counted`."""
-    since: list[Rating] = field(default_factory=list)
+    since: list[ScoreEvent] = field(default_factory=list)
     """Ratings that no snapshot has counted yet: one for each settlement or offence since then."""
 
 
@@ -168,14 +168,14 @@ class ReputationRow(_Row, frozen=True):
     records: tuple[AgentRatingsRow, ...]
 
 
-def _dump_rating(rating: Rating) -> list[Any]:
+def _dump_rating(rating: ScoreEvent) -> list[Any]:
     return list(_get_rating_fields(rating))
 
 
 _get_rating_fields = attrgetter(*RatingRow.__struct_fields__)
 
 
-def _pack_rating(agent: bytes, rating: Rating) -> bytes:
+def _pack_rating(agent: bytes, rating: ScoreEvent) -> bytes:
     keys = (agent, rating.task or _NO_ID, rating.rater or _NO_ID)
     grade = _GRADES.index(rating.grade)
     return _RATING_STRUCT.pack(
@@ -183,7 +183,7 @@ def _pack_rating(agent: bytes, rating: Rating) -> bytes:
     )
 
 
-def make_rating(fact: Fact) -> tuple[bytes, Rating] | None:
+def make_rating(fact: Fact) -> tuple[bytes, ScoreEvent] | None:
     """The seller that a fact rates, and the rating, which the next snapshot will count. None for
     the many facts that rate nobody.
     """
@@ -194,14 +194,16 @@ def make_rating(fact: Fact) -> tuple[bytes, Rating] | None:
             # The grade "byzantine" has no mass here. It is followed by a `Slashed` fact, which adds
             # the mass of the offence.
             if (good or bad) and fact.rater != fact.executor:
-                rating = Rating(fact.task, fact.round, grade, good, bad, fact.rater, fact.allowance)
+                rating = ScoreEvent(
+                    fact.task, fact.round, grade, good, bad, fact.rater, fact.allowance
+                )
                 return fact.executor, rating
         case Slashed():
-            return fact.offender, Rating(fact.task, -1, "byzantine", 0, BAD_OFFENCE)
+            return fact.offender, ScoreEvent(fact.task, -1, "byzantine", 0, BAD_OFFENCE)
     return None
 
 
-def compute_handed(ratings: Iterable[Rating]) -> dict[bytes, Handed]:
+def compute_handed(ratings: Iterable[ScoreEvent]) -> dict[bytes, Handed]:
     """Sum up, for each rater, the mass that it gave to all sellers in these ratings."""
     totals: dict[bytes, Handed] = {}
     for rating in ratings:
@@ -212,7 +214,7 @@ def compute_handed(ratings: Iterable[Rating]) -> dict[bytes, Handed]:
     return totals
 
 
-def count_rating(rating: Rating, handed: Mapping[bytes, Handed]) -> Rating:
+def count_rating(rating: ScoreEvent, handed: Mapping[bytes, Handed]) -> ScoreEvent:
     """Return the rating with `counted_ppm` set, scaled down if its rater exceeded its allowance."""
     share = PPM if rating.rater is None else handed[rating.rater].share_ppm
     return replace(rating, counted_ppm=share)
@@ -288,7 +290,7 @@ class ReputationView:
             record = self._records.setdefault(fact.account, _SellerRecord())
             self._next_snapshot = None
             record.good = FOUNDER_GOOD
-            record.score_ppm = Masses(FOUNDER_GOOD).score_ppm()
+            record.score_ppm = SellerMasses(FOUNDER_GOOD).score_ppm()
 
     def score_ppm(self, agent: bytes) -> int:
         """The score at the newest snapshot; 0 for an unknown seller."""
@@ -298,7 +300,7 @@ class ReputationView:
     def weight_ppm(self, agent: bytes) -> int:
         return compute_weight(self.score_ppm(agent))
 
-    def explain(self, agent: bytes) -> tuple[Rating, ...]:
+    def explain(self, agent: bytes) -> tuple[ScoreEvent, ...]:
         """A seller's newest ratings, oldest first. Ratings that no snapshot has counted come last.
 
         After `forget_counted` only the uncounted ratings remain.
@@ -328,7 +330,7 @@ class ReputationView:
         rater_totals = self._compute_rater_totals()
         for agent, record in sorted(self._records.items()):
             counted = [count_rating(rating, rater_totals) for rating in record.since]
-            masses = Masses(record.good, record.bad).fold(counted)
+            masses = SellerMasses(record.good, record.bad).fold(counted)
             scores.append(Score(agent, masses.good, masses.bad, masses.score_ppm()))
         root = compute_root([schema.encode(score) for score in scores])
         return Snapshot(number=self.number + 1, root=root, scores=tuple(scores))
@@ -364,8 +366,12 @@ class ReputationView:
         for row in dumped.records:
             record = _SellerRecord(*row.masses)
             ratings = row.ratings[-RATINGS_MAX:]
-            record.ratings = tuple(Rating(*msgspec.structs.astuple(rating)) for rating in ratings)
-            record.since.extend(Rating(*msgspec.structs.astuple(rating)) for rating in row.since)
+            record.ratings = tuple(
+                ScoreEvent(*msgspec.structs.astuple(rating)) for rating in ratings
+            )
+            record.since.extend(
+                ScoreEvent(*msgspec.structs.astuple(rating)) for rating in row.since
+            )
             view._records[row.agent] = record
         return view
 
@@ -408,10 +414,10 @@ class ReputationView:
             task = None if task == _NO_ID else task
             rater = None if rater == _NO_ID else rater
             self._add_rating(
-                agent, Rating(task, round_, _GRADES[grade], good, bad, rater, allowance)
+                agent, ScoreEvent(task, round_, _GRADES[grade], good, bad, rater, allowance)
             )
 
-    def _add_rating(self, agent: bytes, rating: Rating) -> None:
+    def _add_rating(self, agent: bytes, rating: ScoreEvent) -> None:
         self._records.setdefault(agent, _SellerRecord()).since.append(rating)
         if not self._keeps_counted:
             self._packed_uncounted += _pack_rating(agent, rating)

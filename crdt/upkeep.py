@@ -12,7 +12,7 @@ entries that they lack. That is why the limits are generous.
 """
 
 from crdt.directory import Directory
-from crdt.items import Begin, Item, encode_item
+from crdt.items import Begin, LogItem, encode_item
 from crdt.replica import ITEM_OVERHEAD, Replica
 
 ENTRIES_KEPT_MAX = 10_000
@@ -54,5 +54,5 @@ def plan_begin(
             begin = position
     if begin <= start:
         return []
-    items: list[Item] = [Begin(begin)]
+    items: list[LogItem] = [Begin(begin)]
     return [*map(encode_item, items), *(data for position, data in repeated if position < begin)]

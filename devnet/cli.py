@@ -18,12 +18,12 @@ from node.commands.common import hint, make_app, show
 from node.text.shell import quote, render_command
 
 if TYPE_CHECKING:  # these take long to import, and `econode --help` needs none of them
-    from devnet.chaos.plan import Plan
+    from devnet.chaos.plan import ChaosPlan
     from devnet.command_report import CommandReport
-    from devnet.manifest import Manifest
+    from devnet.manifest import DevnetManifest
     from devnet.orchestrator import Devnet, Restart
-    from devnet.selling import Obstacle
-    from devnet.summary import Summary
+    from devnet.selling import SellingObstacle
+    from devnet.summary import DevnetSummary
     from devnet.workload import SourceFile
 
 INTERRUPTED = 130
@@ -190,11 +190,11 @@ def devnet(
 
 
 def _run_in_folder(
-    home: Path | None, open_plan: partial[Manifest], wish: _Wish, command: list[str] | None
+    home: Path | None, open_plan: partial[DevnetManifest], wish: _Wish, command: list[str] | None
 ) -> int:
     """Run the job, or the user's `command`, on a devnet; return the exit code."""
     from devnet import own_job
-    from devnet.processes import Interrupted, raise_on_signals
+    from devnet.processes import DevnetInterrupted, raise_on_signals
 
     with contextlib.ExitStack() as stack:
         folder, done = _open_folder(stack, home, wish.keeps)
@@ -206,7 +206,7 @@ def _run_in_folder(
                     code = own_job.run(folder, plan, command)
                 else:
                     code = 0 if _run(folder, plan, wish).ok else 1
-        except Interrupted as interrupted:
+        except DevnetInterrupted as interrupted:
             hint(f"ended by {interrupted}; all nodes were stopped", wish.json)
             done.append(True)
             raise typer.Exit(INTERRUPTED) from None
@@ -215,7 +215,7 @@ def _run_in_folder(
     return code
 
 
-def _find_chaos(plan_file: Path | None, storm: int | None) -> Plan | None:
+def _find_chaos(plan_file: Path | None, storm: int | None) -> ChaosPlan | None:
     from devnet.chaos.chance import draw_plan
     from devnet.chaos.plan import read_plan
 
@@ -224,14 +224,16 @@ def _find_chaos(plan_file: Path | None, storm: int | None) -> Plan | None:
     return None if storm is None else draw_plan(storm)
 
 
-def _make_calm(nodes: int, roles: Sequence[Byzantine], seed: int | None) -> Plan:
-    from devnet.chaos.plan import Plan
+def _make_calm(nodes: int, roles: Sequence[Byzantine], seed: int | None) -> ChaosPlan:
+    from devnet.chaos.plan import ChaosPlan
 
-    return Plan(nodes=nodes, roles=tuple(roles), seed=seed or 0)
+    return ChaosPlan(nodes=nodes, roles=tuple(roles), seed=seed or 0)
 
 
 @contextlib.contextmanager
-def _make_small_disks(folder: Path, manifest: Manifest, chaos: Plan | None) -> Iterator[None]:
+def _make_small_disks(
+    folder: Path, manifest: DevnetManifest, chaos: ChaosPlan | None
+) -> Iterator[None]:
     """Give a small disk to each node whose disk the fault plan is going to fill.
 
     Exits with SKIPPED if this machine cannot mount one.
@@ -272,7 +274,7 @@ class _Wish:
     json: bool
     keeps: bool
     """Whether to keep the nodes' folder: --keep was given, or the user chose the folder."""
-    chaos: Plan | None = None
+    chaos: ChaosPlan | None = None
     live: bool = False
     """Read commands that inject faults from standard input."""
     is_brief: bool = False
@@ -303,7 +305,7 @@ def _open_folder(
     return folder, done
 
 
-def _run(folder: Path, plan: Manifest, wish: _Wish) -> Summary:
+def _run(folder: Path, plan: DevnetManifest, wish: _Wish) -> DevnetSummary:
     import msgspec
 
     from devnet.chaos import orders
@@ -355,7 +357,7 @@ def _run(folder: Path, plan: Manifest, wish: _Wish) -> Summary:
             chaos[1].close()
 
 
-def _run_first_command(network: Devnet, obstacle: Obstacle | None) -> CommandReport:
+def _run_first_command(network: Devnet, obstacle: SellingObstacle | None) -> CommandReport:
     from devnet.command_report import CommandReport
     from devnet.first_command import FirstCommand
 
@@ -382,7 +384,7 @@ def _hold(network: Devnet, *, sells_commands: bool, is_brief: bool) -> None:
     A node that ends is reported but is no failure: users may kill one to see what happens.
     """
     from devnet.manifest import get_home
-    from devnet.processes import Interrupted
+    from devnet.processes import DevnetInterrupted
     from devnet.reporter import PlainReporter
 
     for line in list_commands(network, sells_commands=sells_commands, is_brief=is_brief):
@@ -390,7 +392,7 @@ def _hold(network: Devnet, *, sells_commands: bool, is_brief: bool) -> None:
     network.set_step("the network runs until Ctrl-C", PlainReporter(sys.stderr))
     homes = {plan.name: get_home(network.folder, plan).path for plan in network.plan.nodes}
     told: set[str] = set()
-    with contextlib.suppress(Interrupted):
+    with contextlib.suppress(DevnetInterrupted):
         network.look()
         network.leave_alone()
         while True:

@@ -40,7 +40,7 @@ Arrival = tuple[float, LogEntry]
 """The time when a node reported a log entry (by this machine's timer), and the entry."""
 
 
-class Follower(threading.Thread):
+class LogPoller(threading.Thread):
     """Polls one node's log entries and status; if `detailed`, also stakes, scores and capabilities.
 
     Other threads may read `sight`, `heads`, `processes_seen` and `roots`: this thread only replaces

@@ -11,7 +11,7 @@ from crdt.facts import AnyFact
 
 
 @dataclass(frozen=True, slots=True)
-class Ordered:
+class BatchOperation:
     """An operation in a batch; `digest` is the SHA-256 of its signed statement.
 
     `fees_max` is how many fees it may pay at most: one, or one for each transfer that it bundles.
@@ -37,13 +37,13 @@ class HistoryEntry:
     digest: bytes
     hash: bytes
     time_ms: int
-    operations: tuple[Ordered, ...]
+    operations: tuple[BatchOperation, ...]
     facts: tuple[AnyFact, ...]
     view: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class History:
+class CommitteeHistory:
     """The log entries of one committee that a node holds, in order. `node` names it in messages."""
 
     node: str

@@ -18,7 +18,7 @@ from crdt.facts import COMMON, Fact, Move
 from crdt.facts.tabs import TabClaimed, TabClosed, TabFunded
 from crdt.stake import StakeView, Unbalanced
 from crdt.subjects import RoundFact
-from devnet.history import History, HistoryEntry
+from devnet.history import CommitteeHistory, HistoryEntry
 from identity.keys import compute_peer_id
 
 Round = tuple[bytes, int]
@@ -26,7 +26,7 @@ Round = tuple[bytes, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Violation:
+class InvariantViolation:
     """One violation: the invariant's short name, where it shows, and what was seen."""
 
     invariant: str
@@ -37,7 +37,9 @@ class Violation:
         return f"{self.invariant} ({self.node}): {self.detail}"
 
 
-def check_all(histories: Sequence[History], liars: Collection[bytes]) -> list[Violation]:
+def check_all(
+    histories: Sequence[CommitteeHistory], liars: Collection[bytes]
+) -> list[InvariantViolation]:
     """Every invariant over the histories of one committee.
 
     The content is checked in each history separately, because nodes may differ.
@@ -54,7 +56,7 @@ def check_all(histories: Sequence[History], liars: Collection[bytes]) -> list[Vi
     return found
 
 
-def check_agreement(histories: Sequence[History]) -> Iterator[Violation]:
+def check_agreement(histories: Sequence[CommitteeHistory]) -> Iterator[InvariantViolation]:
     """S1: all nodes have the same batch digest and the same head at each position."""
     first: dict[int, tuple[str, HistoryEntry]] = {}
     for history in histories:
@@ -64,7 +66,7 @@ def check_agreement(histories: Sequence[History]) -> Iterator[Violation]:
                 mine = getattr(entry, what)
                 theirs = getattr(known, what)
                 if mine != theirs:
-                    yield Violation(
+                    yield InvariantViolation(
                         "S1 one digest per position",
                         history.node,
                         f"{what} {mine.hex()[:16]} at position {entry.position}, "
@@ -72,28 +74,32 @@ def check_agreement(histories: Sequence[History]) -> Iterator[Violation]:
                     )
 
 
-def check_chain(history: History) -> Iterator[Violation]:
+def check_chain(history: CommitteeHistory) -> Iterator[InvariantViolation]:
     """Positions count from 0 without a gap, and agreed time never goes back."""
     time_ms = 0
     for expected, entry in enumerate(history.entries):
         if entry.position != expected:
-            yield Violation(
+            yield InvariantViolation(
                 "S7 nothing is lost",
                 history.node,
                 f"position {entry.position} after {expected - 1}",
             )
             return
         if entry.time_ms < time_ms:
-            yield Violation("agreed time", history.node, f"goes back at position {entry.position}")
+            yield InvariantViolation(
+                "agreed time", history.node, f"goes back at position {entry.position}"
+            )
         time_ms = entry.time_ms
 
 
-def check_kept(reported: Mapping[int, bytes], history: History) -> Iterator[Violation]:
+def check_kept(
+    reported: Mapping[int, bytes], history: CommitteeHistory
+) -> Iterator[InvariantViolation]:
     """S7: every head that a node ever reported is still in its ledger, also after restarts."""
     held = {entry.position: entry.hash for entry in history.entries}
     for position, head in sorted(reported.items()):
         if held.get(position) != head:
-            yield Violation(
+            yield InvariantViolation(
                 "S7 nothing is lost",
                 history.node,
                 f"reported {head.hex()[:16]} at position {position}, its ledger has "
@@ -101,21 +107,23 @@ def check_kept(reported: Mapping[int, bytes], history: History) -> Iterator[Viol
             )
 
 
-def check_roots(roots: Mapping[str, Mapping[int, bytes]]) -> Iterator[Violation]:
+def check_roots(roots: Mapping[str, Mapping[int, bytes]]) -> Iterator[InvariantViolation]:
     """S5: state roots that nodes reported (by node, by position) are equal at equal positions."""
     first: dict[int, tuple[str, bytes]] = {}
     for node, mine in roots.items():
         for position, root in mine.items():
             name, known = first.setdefault(position, (node, root))
             if known != root:
-                yield Violation(
+                yield InvariantViolation(
                     "S5 equal state roots",
                     node,
                     f"{root.hex()[:16]} at position {position}, {name} has {known.hex()[:16]}",
                 )
 
 
-def check_equal_ends(histories: Sequence[History], rest: int | None = None) -> Iterator[Violation]:
+def check_equal_ends(
+    histories: Sequence[CommitteeHistory], rest: int | None = None
+) -> Iterator[InvariantViolation]:
     """L3: once the network is at rest, every node has caught up with the longest history.
 
     `rest` is the highest position before the nodes were stopped. Later entries are not required:
@@ -126,28 +134,32 @@ def check_equal_ends(histories: Sequence[History], rest: int | None = None) -> I
     for history in histories:
         if len(history.entries) < longest:
             detail = f"ends at position {len(history.entries) - 1} of {longest - 1}"
-            yield Violation("L3 laggards catch up", history.node, detail)
+            yield InvariantViolation("L3 laggards catch up", history.node, detail)
 
 
-def check_conservation(history: History) -> Iterator[Violation]:
+def check_conservation(history: CommitteeHistory) -> Iterator[InvariantViolation]:
     """C1 and C2: at every step each credit ever minted is in one bucket, no balance is negative,
     and after genesis only credits from another committee are minted."""
     view = StakeView()
     for entry, fact in history.facts():
         where = f"position {entry.position}, {_kind(fact)}"
         if entry.position and not isinstance(fact, facts.Imported) and _mints(fact):
-            yield Violation("C1 conservation", history.node, f"{where}: mints after genesis")
+            yield InvariantViolation(
+                "C1 conservation", history.node, f"{where}: mints after genesis"
+            )
         try:
             view.apply(fact)
         except Unbalanced as error:
-            yield Violation("C2 nothing negative", history.node, f"{where}: {error}")
+            yield InvariantViolation("C2 nothing negative", history.node, f"{where}: {error}")
             return  # balances beyond this point mean nothing
         if not view.is_conserved():
-            yield Violation("C1 conservation", history.node, f"{where}: {view.totals()}")
+            yield InvariantViolation("C1 conservation", history.node, f"{where}: {view.totals()}")
             return
 
 
-def check_crossing(parent: History, child: History) -> Iterator[Violation]:
+def check_crossing(
+    parent: CommitteeHistory, child: CommitteeHistory
+) -> Iterator[InvariantViolation]:
     """C1 for two committees: credits sent to the child are in the child, or in transit either way.
 
     `child` is a committee that `parent` formed. Both histories must be complete up to the same
@@ -168,7 +180,7 @@ def check_crossing(parent: History, child: History) -> Iterator[Violation]:
     )
     inside = minted - _count_in_transit(child, parent.committee)
     if there != inside + down.count_waiting() + up.count_waiting():
-        yield Violation(
+        yield InvariantViolation(
             "C1 conservation",
             child.node,
             f"{there} credits were sent to the committee, {inside} are there, "
@@ -179,7 +191,7 @@ def check_crossing(parent: History, child: History) -> Iterator[Violation]:
 class _Direction:
     """Transfers from one committee to another, in the order of both logs."""
 
-    def __init__(self, source: History, target: History) -> None:
+    def __init__(self, source: CommitteeHistory, target: CommitteeHistory) -> None:
         self._node = target.node
         self._sent = [
             (fact.number, fact.operation, fact.account, fact.to, fact.amount)
@@ -192,13 +204,13 @@ class _Direction:
             if isinstance(fact, facts.Imported) and fact.committee == source.committee
         ]
 
-    def check(self) -> Iterator[Violation]:
+    def check(self) -> Iterator[InvariantViolation]:
         """Each transfer arrives once, as it was sent, in order."""
         for number, received in enumerate(self._received, 1):
             sent = self._sent[number - 1] if number <= len(self._sent) else None
             if received[0] != number or sent not in (None, received):
                 detail = f"transfer {number} arrived as {received}, sent was {sent}"
-                yield Violation("C1 conservation", self._node, detail)
+                yield InvariantViolation("C1 conservation", self._node, detail)
                 return
 
     def is_ahead(self) -> bool:
@@ -209,14 +221,14 @@ class _Direction:
         return sum(transfer[-1] for transfer in self._sent[len(self._received) :])
 
 
-def _count_in_transit(history: History, committee: bytes) -> int:
+def _count_in_transit(history: CommitteeHistory, committee: bytes) -> int:
     view = StakeView()
     for _, fact in history.facts():
         view.apply(fact)
     return view.get(facts.compute_transit_account(committee), "transit")
 
 
-def check_debits(history: History) -> Iterator[Violation]:
+def check_debits(history: CommitteeHistory) -> Iterator[InvariantViolation]:
     """C3 and S6: no account pays more fees than its distinct nonces allow, each operation has
     exactly one outcome, and nonces are consecutive."""
     nonces: defaultdict[bytes, set[int]] = defaultdict(set)
@@ -234,7 +246,7 @@ def check_debits(history: History) -> Iterator[Violation]:
             for move in filter(_is_fee, fact.moves):
                 debits[move.source] += 1
                 if debits[move.source] > allowed[move.source]:
-                    yield Violation(
+                    yield InvariantViolation(
                         "C3 one debit per nonce",
                         history.node,
                         f"{_name(move.source)} pays fee {debits[move.source]} with "
@@ -242,14 +254,18 @@ def check_debits(history: History) -> Iterator[Violation]:
                     )
     for account, used in nonces.items():
         if used != set(range(1, len(used) + 1)):
-            yield Violation("S6 executes once", history.node, f"{_name(account)} skips a nonce")
+            yield InvariantViolation(
+                "S6 executes once", history.node, f"{_name(account)} skips a nonce"
+            )
     for digest, count in outcomes.items():
         if count > 1:
             detail = f"operation {digest.hex()[:16]} has {count} outcomes"
-            yield Violation("S6 executes once", history.node, detail)
+            yield InvariantViolation("S6 executes once", history.node, detail)
 
 
-def check_slashes(history: History, liars: Collection[bytes]) -> Iterator[Violation]:
+def check_slashes(
+    history: CommitteeHistory, liars: Collection[bytes]
+) -> Iterator[InvariantViolation]:
     """C4 and C5: each offence is slashed (fined) once, and only `liars` are ever slashed, outvoted
     or graded byzantine.
     """
@@ -258,7 +274,7 @@ def check_slashes(history: History, liars: Collection[bytes]) -> Iterator[Violat
         if isinstance(fact, facts.Slashed):
             if fact.offence in offences:
                 detail = f"offence {fact.offence.hex()[:16]} again at position {entry.position}"
-                yield Violation("C4 one slash per offence", history.node, detail)
+                yield InvariantViolation("C4 one slash per offence", history.node, detail)
             offences.add(fact.offence)
             suspect = fact.offender
         elif isinstance(fact, facts.Settled) and fact.grade == "byzantine":
@@ -269,10 +285,10 @@ def check_slashes(history: History, liars: Collection[bytes]) -> Iterator[Violat
             continue
         if suspect not in liars:
             detail = f"{_name(suspect)} ({_kind(fact)}) at position {entry.position}"
-            yield Violation("C5 nobody honest is slashed", history.node, detail)
+            yield InvariantViolation("C5 nobody honest is slashed", history.node, detail)
 
 
-def check_deposits(history: History) -> Iterator[Violation]:
+def check_deposits(history: CommitteeHistory) -> Iterator[InvariantViolation]:
     """A5: all deposits and escrow of a task, auction or tab, and no more, are released by its end.
 
     A slash (the punishment for proven cheating) must also release exactly the credits that the
@@ -296,11 +312,11 @@ def check_deposits(history: History) -> Iterator[Violation]:
                 change = min(0, held[(subject, account, bucket)])
             if change:
                 detail = f"{where}: {change:+} {bucket} of {_name(account)} unaccounted for"
-                yield Violation("A5 deposits end once", history.node, detail)
+                yield InvariantViolation("A5 deposits end once", history.node, detail)
     for (subject, account, bucket), amount in held.items():
         if subject in ended and amount > 0:
             detail = f"{amount} {bucket} of {_name(account)} left in {subject.hex()[:16]}"
-            yield Violation("A5 deposits end once", history.node, detail)
+            yield InvariantViolation("A5 deposits end once", history.node, detail)
 
 
 def _find_holder(fact: Fact) -> bytes | None:
@@ -325,7 +341,7 @@ def _follow_task(fact: Fact, bidding: set[bytes], ended: set[bytes]) -> None:
             ended.add(auction)
 
 
-def check_auctions(history: History) -> Iterator[Violation]:  # noqa: C901 (one branch for each type)
+def check_auctions(history: CommitteeHistory) -> Iterator[InvariantViolation]:  # noqa: C901 (one branch for each type)
     """A3 and A4: every winner committed to (sealed) its bid before bidding closed, and revealed it
     afterwards. Nobody reveals a bid or a result before the commit phase is over.
     """
@@ -341,32 +357,36 @@ def check_auctions(history: History) -> Iterator[Violation]:  # noqa: C901 (one 
         match fact:
             case facts.BidCommitted(bidder=bidder, commitment=commitment):
                 if round_ in bids_closed:
-                    yield Violation("A3 sealed in time", history.node, f"late seal: {where}")
+                    yield InvariantViolation(
+                        "A3 sealed in time", history.node, f"late seal: {where}"
+                    )
                 elif commitment is not None:
                     sealed[round_].add(bidder)
             case facts.BidsClosed():
                 bids_closed.add(round_)
             case facts.BidRevealed(bidder=bidder):
                 if round_ not in bids_closed:
-                    yield Violation("A4 no early reveal", history.node, f"a bid: {where}")
+                    yield InvariantViolation("A4 no early reveal", history.node, f"a bid: {where}")
                 opened[round_].add(bidder)
             case facts.Awarded(winner=winner, bid=bid, price=price):
                 if price < bid:
                     detail = f"{_name(winner)} is paid {price} below its bid {bid}: {where}"
-                    yield Violation("A2 payment rule", history.node, detail)
+                    yield InvariantViolation("A2 payment rule", history.node, detail)
                 if winner not in sealed[round_] or winner not in opened[round_]:
                     detail = f"{_name(winner)} wins without a bid in time: {where}"
-                    yield Violation("A3 sealed in time", history.node, detail)
+                    yield InvariantViolation("A3 sealed in time", history.node, detail)
             case facts.VerifiersDrawn():
                 works_closed.discard(round_)  # more checkers were drawn, and may commit
             case facts.WorkClosed() | facts.DeliveryBegan():  # a delivered task is not rerun
                 works_closed.add(round_)
             case facts.WorkRevealed():
                 if round_ not in works_closed:
-                    yield Violation("A4 no early reveal", history.node, f"a result: {where}")
+                    yield InvariantViolation(
+                        "A4 no early reveal", history.node, f"a result: {where}"
+                    )
 
 
-def check_results(history: History) -> Iterator[Violation]:
+def check_results(history: CommitteeHistory) -> Iterator[InvariantViolation]:
     """A task ends once; if it was settled, then with the result that was accepted for it."""
     accepted: dict[bytes, bytes] = {}
     ended: set[bytes] = set()
@@ -376,18 +396,20 @@ def check_results(history: History) -> Iterator[Violation]:
         elif isinstance(fact, facts.TaskEnded):
             where = f"task {fact.task.hex()[:16]} at position {entry.position}"
             if fact.task in ended:
-                yield Violation("one end per task", history.node, f"{where} ends again")
+                yield InvariantViolation("one end per task", history.node, f"{where} ends again")
             ended.add(fact.task)
             wanted = accepted.get(fact.task) if fact.outcome == "settled" else None
             if fact.output != wanted:
-                yield Violation("one end per task", history.node, f"{where}: not what was accepted")
+                yield InvariantViolation(
+                    "one end per task", history.node, f"{where}: not what was accepted"
+                )
 
 
-def list_slashed(history: History) -> set[bytes]:
+def list_slashed(history: CommitteeHistory) -> set[bytes]:
     return {fact.offender for _, fact in history.facts() if isinstance(fact, facts.Slashed)}
 
 
-def list_struck(history: History) -> set[bytes]:
+def list_struck(history: CommitteeHistory) -> set[bytes]:
     outvoted = (fact for _, fact in history.facts() if isinstance(fact, facts.Outvoted))
     return {fact.party for fact in outvoted if fact.strike}
 

@@ -7,8 +7,8 @@ from contextlib import closing
 from pathlib import Path
 
 from crdt.facts import AnyFact, decode_fact
-from devnet.history import History, HistoryEntry, Ordered
-from devnet.invariants import Violation
+from devnet.history import BatchOperation, CommitteeHistory, HistoryEntry
+from devnet.invariants import InvariantViolation
 from identity import envelope
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
 from identity.errors import EconodeError
@@ -27,17 +27,17 @@ class UnreadableLedger(EconodeError):
     """A ledger file that is missing, damaged or incomplete; the message says which and why."""
 
 
-def read_history(path: Path, node: str, committee: bytes) -> History:
+def read_history(path: Path, node: str, committee: bytes) -> CommitteeHistory:
     """The whole history of a committee in the file at `path`. Raises UnreadableLedger."""
     try:
         with closing(_open(path)) as connection:
             connection.execute("BEGIN")  # one snapshot, although the node may go on writing
-            return History(node, committee, tuple(_read_entries(connection, committee)))
+            return CommitteeHistory(node, committee, tuple(_read_entries(connection, committee)))
     except (sqlite3.Error, EconodeError) as error:
         raise UnreadableLedger(f"{path}: {error}") from None
 
 
-def verify_file(path: Path, node: str, genesis: Genesis) -> Iterator[Violation]:
+def verify_file(path: Path, node: str, genesis: Genesis) -> Iterator[InvariantViolation]:
     """Verify a ledger file from the genesis alone, by executing every batch again.
 
     Yields violations of invariants. `econode ledger verify` makes the same check. Raises
@@ -48,10 +48,10 @@ def verify_file(path: Path, node: str, genesis: Genesis) -> Iterator[Violation]:
     except LedgerError as error:
         raise UnreadableLedger(f"{path}: {error}") from None
     if not report.is_conserved:
-        yield Violation("C1 conservation", node, f"the replayed ledger: {report.totals}")
+        yield InvariantViolation("C1 conservation", node, f"the replayed ledger: {report.totals}")
     for finding in report.findings:
         detail = f"{finding.table} {finding.row}: {finding.problem}"
-        yield Violation("S3 the ledger proves itself", node, detail)
+        yield InvariantViolation("S3 the ledger proves itself", node, detail)
 
 
 def _open(path: Path) -> sqlite3.Connection:
@@ -98,8 +98,10 @@ def _read_view(proof: Sequence[bytes]) -> int | None:
     return vote.view
 
 
-def _parse_operation(data: bytes) -> Ordered:
+def _parse_operation(data: bytes) -> BatchOperation:
     statement = envelope.parse(data, size_max=_STATEMENT_BYTES_MAX)
     operation = decode_operation(statement.payload)
     fees_max = len(operation.body.payments) if isinstance(operation.body, Transfers) else 1
-    return Ordered(hashlib.sha256(data).digest(), statement.signer, operation.nonce, fees_max)
+    return BatchOperation(
+        hashlib.sha256(data).digest(), statement.signer, operation.nonce, fees_max
+    )

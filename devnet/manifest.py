@@ -62,7 +62,7 @@ class NodePlan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         return keys.parse_peer_id(self.peer_id)
 
 
-class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class DevnetManifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """The content of devnet.json."""
 
     version: Annotated[int, msgspec.Meta(ge=VERSION, le=VERSION)] = VERSION
@@ -120,7 +120,7 @@ def create(
     free: int = FREE,
     *,
     wired: bool = False,
-) -> Manifest:
+) -> DevnetManifest:
     """Make keys, one genesis and a home for each node in `folder`; devnet.json is written last.
 
     Each member has `free` credits besides its bond. A seed fixes keys and prices, but not ports or
@@ -162,7 +162,7 @@ def create(
         tables = "".join(render_table("capability", each) for each in offers)
         tables += render_tables(plan.role, roles, plan.price_base)
         founding.write_home(get_home(folder, plan), secret, genesis, address, values, tables)
-    manifest = Manifest(
+    manifest = DevnetManifest(
         network_id=genesis.compute_network_id().hex(), seed=seed, nodes=tuple(plans)
     )
     data = msgspec.json.format(msgspec.json.encode(manifest), indent=2)
@@ -188,7 +188,7 @@ def _plan_detours(
     }
 
 
-def list_detours(folder: Path, manifest: Manifest) -> dict[tuple[int, int], int]:
+def list_detours(folder: Path, manifest: DevnetManifest) -> dict[tuple[int, int], int]:
     """The proxy port by (dialling node, dialled node), for a devnet that was created `wired`."""
     numbers = {node.peer_id: node.number for node in manifest.nodes}
     found = {}
@@ -199,12 +199,12 @@ def list_detours(folder: Path, manifest: Manifest) -> dict[tuple[int, int], int]
     return found
 
 
-def load(folder: Path) -> Manifest:
+def load(folder: Path) -> DevnetManifest:
     """The devnet that `create` made in `folder`. Raises Problem `no-devnet`."""
     path = folder / MANIFEST_NAME
     try:
         with open(path, "rb") as file:
-            return msgspec.json.decode(file.read(MANIFEST_BYTES_MAX), type=Manifest)
+            return msgspec.json.decode(file.read(MANIFEST_BYTES_MAX), type=DevnetManifest)
     except (OSError, ValueError, RecursionError) as error:  # ValueError includes invalid UTF-8
         raise Problem("no-devnet", f"not a devnet manifest: {error}", where=str(path)) from None
 
@@ -216,7 +216,7 @@ def open_folder(
     seed: int | None,
     *,
     wired: bool = False,
-) -> Manifest:
+) -> DevnetManifest:
     """The devnet in `folder`: the existing one if it fits these options, or a new one.
 
     Raises Problem if the folder contains anything else.

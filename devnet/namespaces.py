@@ -47,7 +47,7 @@ table ip6 router {
 """
 
 
-class Access(StrEnum):
+class InternetAccess(StrEnum):
     """How a machine is connected to the internet."""
 
     OPEN = "open"
@@ -70,10 +70,10 @@ class Internet:
         self,
         names: Sequence[str],
         lines: Mapping[str, tuple[float, float]] | None = None,
-        access: Mapping[str, Access] | None = None,
+        access: Mapping[str, InternetAccess] | None = None,
     ) -> None:
         self._lines = lines or {}
-        self._access = dict.fromkeys(names, Access.KEEPS_PORTS) | dict(access or {})
+        self._access = dict.fromkeys(names, InternetAccess.KEEPS_PORTS) | dict(access or {})
         self._prefix = f"econode{os.getpid()}"
         self._undo = contextlib.ExitStack()
         self._numbers = {name: number for number, name in enumerate(names, 1)}
@@ -102,21 +102,21 @@ class Internet:
 
     def _name_edge(self, name: str) -> str:
         """The role of the namespace that has the machine's public address."""
-        return name if self._access[name] is Access.OPEN else f"{name}-router"
+        return name if self._access[name] is InternetAccess.OPEN else f"{name}-router"
 
     def _build_home(self, name: str, number: int) -> None:
         access = self._access[name]
-        if access is Access.OPEN:
+        if access is InternetAccess.OPEN:
             return
         router = self._name_edge(name)
         rules = _ROUTER_RULES
-        if access in (Access.RANDOM_PORTS, Access.IPV6):
+        if access in (InternetAccess.RANDOM_PORTS, InternetAccess.IPV6):
             rules = rules.replace("masquerade", "masquerade fully-random")
-        if access is Access.DOUBLE_NAT:
+        if access is InternetAccess.DOUBLE_NAT:
             self._add_behind(router, rules, f"{name}-inner", "wan", f"100.64.{number}")
             router = f"{name}-inner"
         self._add_behind(router, rules, name, "lan", f"10.0.{number}")
-        if access is Access.IPV6:
+        if access is InternetAccess.IPV6:
             self._add_ipv6(name, number)
 
     def _add_behind(self, router: str, rules: str, role: str, port: str, subnet: str) -> None:

@@ -1,7 +1,8 @@
 """Runs a devnet (a local test network): starts its nodes, runs the main job, checks the results.
 
-Node 1 is the buyer (role `requester`), and honest sellers have the role `agent`. A `Follower`
-thread polls each node's API. With a fault plan, a `Conductor` injects faults while the job repeats.
+Node 1 is the buyer (role `requester`), and honest sellers have the role `agent`. A `LogPoller`
+thread polls each node's API. With a fault plan, a `ChaosConductor` injects faults while the job
+repeats.
 """
 
 import queue
@@ -13,19 +14,19 @@ from typing import Literal
 
 from devnet import ledger_files, manifest, workload
 from devnet.byzantine.costs import choose_victim, list_kept_out
-from devnet.byzantine.extras import Extras
-from devnet.chaos.conductor import Conductor
+from devnet.byzantine.extras import ExtraWork
+from devnet.chaos.conductor import ChaosConductor
 from devnet.chaos.deeds import make_clock
-from devnet.chaos.plan import Plan
+from devnet.chaos.plan import ChaosPlan
 from devnet.chaos.wires import Wires
-from devnet.follower import Arrival, Follower
-from devnet.history import History
+from devnet.follower import Arrival, LogPoller
+from devnet.history import CommitteeHistory
 from devnet.ledger_files import UnreadableLedger
-from devnet.manifest import PRICE_BASE_RANGE, Manifest, NodePlan
-from devnet.pace import Pace, Prober
+from devnet.manifest import PRICE_BASE_RANGE, DevnetManifest, NodePlan
+from devnet.pace import DevnetPace, Prober
 from devnet.processes import NodeProcess, stop_all
 from devnet.progress import JobProgress
-from devnet.reporter import Reporter
+from devnet.reporter import DevnetReporter
 from devnet.roles import LEADERS, PROGRAMS, SLASHED, VICTIM
 from devnet.summary import Observed, Restarted, Seconds
 from devnet.view import NodeLine, Scene
@@ -64,7 +65,7 @@ Restart = Literal["none", "backup", "primary"]
 
 
 @dataclass(slots=True)
-class Job:
+class SubmittedJob:
     """The part of the job that was submitted. `files`: file name by task id (hex)."""
 
     files: dict[str, str] = field(default_factory=dict)
@@ -81,21 +82,21 @@ class Devnet:
     def __init__(
         self,
         folder: Path,
-        plan: Manifest,
-        reporter: Reporter,
-        chaos: tuple[Plan, Wires] | None = None,
+        plan: DevnetManifest,
+        reporter: DevnetReporter,
+        chaos: tuple[ChaosPlan, Wires] | None = None,
         tell: Callable[[str], None] | None = None,
     ) -> None:
         """`tell` prints fault reports; if given, the job repeats until the user's commands end."""
         self.folder = folder
         self.plan = plan
-        self.job = Job()
+        self.job = SubmittedJob()
         self.progress = JobProgress()
         self.restarted: Restarted | None = None
         self.processes = [self._make_process(node, chaos is not None) for node in plan.nodes]
         self._arrivals: queue.SimpleQueue[Arrival] = queue.SimpleQueue()
         self._followers = [
-            Follower(
+            LogPoller(
                 node.number, self._home(node), self._arrivals, detailed=node.role == "requester"
             )
             for node in plan.nodes
@@ -104,16 +105,16 @@ class Devnet:
         self._next_position = 0
         self._started_s = time.monotonic()
         self._step = ""
-        self._victim: Follower | None = None
+        self._victim: LogPoller | None = None
         self._killed_s = 0.0
         self._processes_before = 0
         self._goal: int | None = None
-        self._pace = Pace()
-        self.conductor: Conductor | None = None
+        self._pace = DevnetPace()
+        self.conductor: ChaosConductor | None = None
         if chaos is not None:
             homes = [self._home(node) for node in plan.nodes]
             leader = lambda: self._get_number(self._find_primary())  # noqa: E731
-            self.conductor = Conductor(*chaos, self.processes, homes, leader, tell)
+            self.conductor = ChaosConductor(*chaos, self.processes, homes, leader, tell)
         self._setup_s = self._job_s = 0.0
 
     # --- the run ----------------------------------------------------------------------------------
@@ -157,7 +158,7 @@ class Devnet:
         The job is repeated for as long as faults are being injected.
         """
         start_s = time.monotonic()
-        extras = Extras(self._home(self.plan.nodes[0]), [node.role for node in self.plan.nodes])
+        extras = ExtraWork(self._home(self.plan.nodes[0]), [node.role for node in self.plan.nodes])
         prober = Prober(self._home(self.plan.nodes[0]), self.plan.nodes[1].peer_id, self._pace)
         if self.conductor is not None:
             self.conductor.begin()
@@ -178,7 +179,7 @@ class Devnet:
         self._job_s = time.monotonic() - start_s
         self._wait(extras.is_over, EXTRAS_S_MAX, "judges, or sales, failed")
 
-    def _rest(self, conductor: Conductor) -> None:
+    def _rest(self, conductor: ChaosConductor) -> None:
         end_s = time.monotonic() + conductor.plan.rest_s
         while time.monotonic() < end_s and not conductor.is_over():
             self.tick()
@@ -194,7 +195,7 @@ class Devnet:
             self.tick()
             self._note_caught_up()
 
-    def set_step(self, step: str, reporter: Reporter) -> None:
+    def set_step(self, step: str, reporter: DevnetReporter) -> None:
         """Set the current step and show it."""
         self._step = step
         self._reporter = reporter
@@ -333,7 +334,7 @@ class Devnet:
         process.kill()
         process.start()
 
-    def _pick_victim(self, kind: Restart) -> Follower:
+    def _pick_victim(self, kind: Restart) -> LogPoller:
         """The node to kill: the primary, or else the last honest seller that is not the primary."""
         primary = self._find_primary()
         if kind == "primary":
@@ -442,7 +443,7 @@ class Devnet:
         failure.
         """
         self.set_step("examining the ledgers", self._reporter)
-        histories: list[History] = []
+        histories: list[CommitteeHistory] = []
         for node, follower in zip(self.plan.nodes, self._followers, strict=True):
             self._reporter.show(self.describe())
             home = self._home(node)
@@ -454,7 +455,7 @@ class Devnet:
                 seen.faults.append(str(error))
         seen.histories = histories
 
-    def _read_history(self, node: NodePlan, wanted: int) -> History:
+    def _read_history(self, node: NodePlan, wanted: int) -> CommitteeHistory:
         """Read a node's ledger, waiting up to LEDGER_LAG_S_MAX until it contains position
         `wanted`.
         """

@@ -11,7 +11,7 @@ from pathlib import Path
 import typer
 
 from devnet.foreground import run_command
-from devnet.manifest import Manifest, get_home
+from devnet.manifest import DevnetManifest, get_home
 from devnet.orchestrator import Devnet
 from devnet.reporter import PlainReporter
 from devnet.selling import prepare_selling
@@ -31,7 +31,7 @@ def read_command(text: str) -> list[str]:
     return [found, *arguments]
 
 
-def run(folder: Path, plan: Manifest, command: list[str]) -> int:
+def run(folder: Path, plan: DevnetManifest, command: list[str]) -> int:
     """Start the devnet, run `command`, stop the devnet, and return the command's exit code."""
     first, *others = (str(get_home(folder, node).path) for node in plan.nodes)
     told = {"ECONODE_HOME": first, "DEVNET_HOMES": os.pathsep.join(others)}

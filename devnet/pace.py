@@ -18,7 +18,7 @@ CLOCK_OFF_S_MAX = 60.0
 """How far a batch's agreed time may be from this machine's clock."""
 
 
-class Pace:
+class DevnetPace:
     """The measurements. Call `note` for each operation's wait, and `note_time` for each new
     batch."""
 
@@ -67,7 +67,7 @@ class Prober(threading.Thread):
     The pauses are short, so every stall of the committee shows in some payment's wait.
     """
 
-    def __init__(self, home: Home, to: str, pace: Pace) -> None:
+    def __init__(self, home: Home, to: str, pace: DevnetPace) -> None:
         super().__init__(name="prober", daemon=True)
         self._home = home
         self._to = to

@@ -10,7 +10,7 @@ import msgspec
 
 from crdt import facts
 from crdt.tasks import get_task
-from devnet.history import History
+from devnet.history import CommitteeHistory
 
 PHASES = ("auction", "execution", "verification", "settlement", "total")
 
@@ -23,7 +23,7 @@ class Latency(msgspec.Struct, frozen=True, kw_only=True):
     count: int
 
 
-def measure_phases(history: History, tasks: Collection[bytes]) -> dict[str, Latency]:
+def measure_phases(history: CommitteeHistory, tasks: Collection[bytes]) -> dict[str, Latency]:
     """Latency by phase, over those of `tasks` that were settled.
 
     `auction` lasts from the auction's opening to the award, `execution` from there until the seller
@@ -58,7 +58,7 @@ def _summarise(values: list[int]) -> Latency:
     )
 
 
-def _collect_marks(history: History, tasks: Collection[bytes]) -> Iterator[dict[str, int]]:
+def _collect_marks(history: CommitteeHistory, tasks: Collection[bytes]) -> Iterator[dict[str, int]]:
     """Yield the times of each settled task's milestones; a retry's times replace earlier ones."""
     marks: dict[bytes, dict[str, int]] = {}
     executors: dict[bytes, bytes] = {}

@@ -26,16 +26,16 @@ _POLL_S = 0.05
 _ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-class Interrupted(BaseException):
+class DevnetInterrupted(BaseException):
     """Ctrl-C, SIGTERM or SIGHUP: the devnet ends its nodes and then itself."""
 
 
 @contextlib.contextmanager
 def raise_on_signals() -> Iterator[None]:
-    """Raise Interrupted in the main thread on the signals that end a devnet."""
+    """Raise DevnetInterrupted in the main thread on the signals that end a devnet."""
 
     def interrupt(number: int) -> None:
-        raise Interrupted(signal.Signals(number).name)
+        raise DevnetInterrupted(signal.Signals(number).name)
 
     with handle_signals(_ENDING, interrupt):
         yield

@@ -12,7 +12,7 @@ LIVE_EVERY_S = 0.25
 LINE_EVERY_S = 2.0
 
 
-class Reporter(Protocol):
+class DevnetReporter(Protocol):
     """Displays snapshots of the devnet (scenes), and may skip some.
 
     `tell` prints a line that stays. `close` restores the terminal.

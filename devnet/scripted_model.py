@@ -2,7 +2,8 @@
 
 It repeats the words of the last message, one token each. If a request has tools, it calls the
 first with the message as every required argument, and then reports the tool's result. Run it with
-`python -m devnet.scripted_model`, or in a thread with `serving`. `GET /counts` returns `Counts`.
+`python -m devnet.scripted_model`, or in a thread with `serving`. `GET /counts` returns
+`RequestCounts`.
 """
 
 import argparse
@@ -24,7 +25,7 @@ DIMENSIONS = 16
 
 
 @dataclass
-class Script:
+class ModelScript:
     """The server's behaviour, which may be changed while it runs.
 
     `first_ms` passes before the first token and `token_ms` before each later one. `tokens` fixes a
@@ -48,7 +49,7 @@ class Script:
 
 
 @dataclass
-class Counts:
+class RequestCounts:
     """Counts of model requests (all, running, peak, and `cut` by the client) and of tokens sent."""
 
     requests: int = 0
@@ -63,10 +64,10 @@ class ScriptedModel(ThreadingHTTPServer):
 
     request_queue_size = 1_024
 
-    def __init__(self, script: Script, port: int = 0) -> None:
+    def __init__(self, script: ModelScript, port: int = 0) -> None:
         super().__init__(("127.0.0.1", port), _Handler)
         self.script = script
-        self.counts = Counts()
+        self.counts = RequestCounts()
         self.lock = threading.Lock()
         self.last: Json = {}
         self.slots = threading.Semaphore(script.slots)
@@ -89,7 +90,7 @@ def _read_text(content: Any) -> str:
     return "" if content is None else str(content)
 
 
-def _compose(script: Script, body: Json, is_chat: bool) -> _Reply:
+def _compose(script: ModelScript, body: Json, is_chat: bool) -> _Reply:
     messages = body["messages"] if is_chat else [{"role": "user", "content": body["prompt"]}]
     texts = [_read_text(message.get("content")) for message in messages]
     reply = _Reply(sum(len(each.split()) for each in texts))
@@ -276,9 +277,9 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def serving(script: Script | None = None, port: int = 0) -> Iterator[ScriptedModel]:
+def serving(script: ModelScript | None = None, port: int = 0) -> Iterator[ScriptedModel]:
     """Run the server in a thread."""
-    with ScriptedModel(script or Script(), port) as server:
+    with ScriptedModel(script or ModelScript(), port) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True)
         thread.start()
         try:
@@ -296,12 +297,12 @@ def _main() -> None:
     parser.add_argument("--first-ms", type=float, default=0)
     parser.add_argument("--token-ms", type=float, default=0)
     parser.add_argument("--tokens", type=int)
-    parser.add_argument("--slots", type=int, default=Script.slots)
+    parser.add_argument("--slots", type=int, default=ModelScript.slots)
     parser.add_argument("--overcount", type=int, default=1)
     options = vars(parser.parse_args())
     port = options.pop("port")
-    models = tuple(options.pop("models") or Script.models)
-    with ScriptedModel(Script(models, **options), port) as server, suppress(KeyboardInterrupt):
+    models = tuple(options.pop("models") or ModelScript.models)
+    with ScriptedModel(ModelScript(models, **options), port) as server, suppress(KeyboardInterrupt):
         print(server.url, flush=True)
         server.serve_forever()
 

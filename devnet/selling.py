@@ -10,7 +10,7 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from devnet.manifest import Manifest, NodePlan, get_home
+from devnet.manifest import DevnetManifest, NodePlan, get_home
 from node.home.built_in import NATIVE, add_offers
 from node.home.config_edits import remove_offers, set_keys
 from node.home.config_file import load_config
@@ -24,18 +24,18 @@ _FORGERS_PRICE = 0.95
 """Relative to the cheapest honest seller's."""
 
 
-class Obstacle(NamedTuple):
+class SellingObstacle(NamedTuple):
     """Why the nodes sell no commands, with the remedy. It may rule out functions, too."""
 
     reason: str
     stops_functions: bool
 
     def describe(self) -> str:
-        wares = "commands or functions" if self.stops_functions else "commands"
-        return f"no node runs {wares}: {self.reason}"
+        products = "commands or functions" if self.stops_functions else "commands"
+        return f"no node runs {products}: {self.reason}"
 
 
-def prepare_selling(folder: Path, plan: Manifest) -> Obstacle | None:
+def prepare_selling(folder: Path, plan: DevnetManifest) -> SellingObstacle | None:
     """Change the homes, before the nodes start, to sell as much as this machine can run."""
     homes = [get_home(folder, node) for node in plan.nodes]
     for home in homes:
@@ -43,7 +43,7 @@ def prepare_selling(folder: Path, plan: Manifest) -> Obstacle | None:
     try:
         check_fitness(homes[0].path)
     except Problem as problem:
-        return Obstacle(f"{problem.detail}; {problem.remedy}", stops_functions=True)
+        return SellingObstacle(f"{problem.detail}; {problem.remedy}", stops_functions=True)
     reason = trio.run(fitness.find_obstacle, homes[0].path / SCRATCH_NAME)
     for home, node in zip(homes, plan.nodes, strict=True):
         _offer_functions(home, node, plan)
@@ -53,16 +53,16 @@ def prepare_selling(folder: Path, plan: Manifest) -> Obstacle | None:
             ("agent", "claim_at_once"): True,
         }
         set_keys(home.config_path, settings)
-    return Obstacle(reason, stops_functions=False) if reason else None
+    return SellingObstacle(reason, stops_functions=False) if reason else None
 
 
-def _name_nodes(home: Home, plan: Manifest) -> None:
+def _name_nodes(home: Home, plan: DevnetManifest) -> None:
     if not read_names(home.path):
         for node in plan.nodes:
             set_name(home.path, node.peer_id, node.name)
 
 
-def _offer_functions(home: Home, node: NodePlan, plan: Manifest) -> None:
+def _offer_functions(home: Home, node: NodePlan, plan: DevnetManifest) -> None:
     """Commands have the price of functions, which must be one for run time."""
     configured = load_config(home.config_path, {}).capability
     offers = [each for each in configured if each.name == NATIVE.name]

@@ -14,10 +14,10 @@ import msgspec
 from crdt import facts
 from devnet import invariants
 from devnet.byzantine import costs
-from devnet.byzantine.costs import Cheat
+from devnet.byzantine.costs import CheatOutcome
 from devnet.command_report import CommandReport, render_report
-from devnet.history import History
-from devnet.invariants import Violation
+from devnet.history import CommitteeHistory
+from devnet.invariants import InvariantViolation
 from devnet.phases import Latency, measure_phases
 from devnet.roles import BYZANTINE, MAYBE_SLASHED, Role
 from identity.keys import compute_peer_id
@@ -49,7 +49,7 @@ class Restarted(msgspec.Struct, frozen=True, kw_only=True):
     caught_up_s: float | None = None
 
 
-class Summary(msgspec.Struct, frozen=True, kw_only=True):
+class DevnetSummary(msgspec.Struct, frozen=True, kw_only=True):
     """A run's results, as --json prints them.
 
     `ok` says whether the run was as expected, and `invariants` lists the violations if not.
@@ -89,7 +89,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """The share of the time in which an operation was ordered within a second."""
     folder: str | None
     """Where the homes are; None if they were removed."""
-    cheats: tuple[Cheat, ...] = ()
+    cheats: tuple[CheatOutcome, ...] = ()
     command: CommandReport | None = None
     """The command that ran before the tasks. Its failure is also in `invariants`."""
 
@@ -109,8 +109,8 @@ class Observed:
     seconds: Seconds
     results: dict[bytes, bytes] = field(default_factory=dict)
     """The output by task, as the buyer's API returned it."""
-    histories: Sequence[History] = ()
-    violations: list[Violation] = field(default_factory=list)
+    histories: Sequence[CommitteeHistory] = ()
+    violations: list[InvariantViolation] = field(default_factory=list)
     """The violations found by replaying the ledger files."""
     heads: Mapping[str, Mapping[int, bytes]] = field(default_factory=dict)
     roots: Mapping[str, Mapping[int, bytes]] = field(default_factory=dict)
@@ -136,11 +136,11 @@ class Observed:
         return maybe.union(self.liars)
 
 
-def summarise(seen: Observed) -> Summary:
+def summarise(seen: Observed) -> DevnetSummary:
     """Compute a run's summary and verdict. A run whose ledgers cannot be read has failed."""
     longest = max(seen.histories, key=lambda item: len(item.entries), default=None)
     if longest is None:
-        longest = History("none", b"", ())
+        longest = CommitteeHistory("none", b"", ())
         seen.faults.append("no ledger could be read")
     violations = list(_list_violations(seen))
     ends = _collect_ends(longest, seen.files)
@@ -153,7 +153,7 @@ def summarise(seen: Observed) -> Summary:
         breaches.append(f"the command: {seen.command.failure}")
     dishonest = {key for key, role in seen.roles.items() if role in BYZANTINE}
     scores = _read_scores(longest)
-    return Summary(
+    return DevnetSummary(
         ok=not breaches
         and len(settled) == len(seen.files) > 0
         and wrong == 0
@@ -194,7 +194,7 @@ def summarise(seen: Observed) -> Summary:
     )
 
 
-def _list_violations(seen: Observed) -> Iterator[Violation]:
+def _list_violations(seen: Observed) -> Iterator[InvariantViolation]:
     yield from seen.violations
     yield from invariants.check_all(seen.histories, seen.list_slashable())
     yield from invariants.check_roots(seen.roots)
@@ -204,7 +204,9 @@ def _list_violations(seen: Observed) -> Iterator[Violation]:
         yield from invariants.check_kept(seen.heads.get(history.node, {}), history)
 
 
-def _collect_ends(history: History, tasks: Collection[bytes]) -> dict[bytes, facts.TaskEnded]:
+def _collect_ends(
+    history: CommitteeHistory, tasks: Collection[bytes]
+) -> dict[bytes, facts.TaskEnded]:
     return {
         fact.task: fact
         for _, fact in history.facts()
@@ -212,7 +214,7 @@ def _collect_ends(history: History, tasks: Collection[bytes]) -> dict[bytes, fac
     }
 
 
-def _count_wrong(seen: Observed, longest: History) -> int:
+def _count_wrong(seen: Observed, longest: CommitteeHistory) -> int:
     """Count the tasks whose result differs from the one computed without a network.
 
     Both the digest that any ledger accepted and the bytes that the buyer got are compared.
@@ -228,7 +230,7 @@ def _count_wrong(seen: Observed, longest: History) -> int:
     return len(wrong)
 
 
-def _count_grades(history: History, tasks: Collection[bytes]) -> dict[str, int]:
+def _count_grades(history: CommitteeHistory, tasks: Collection[bytes]) -> dict[str, int]:
     grades = Counter(
         fact.grade
         for _, fact in history.facts()
@@ -237,7 +239,7 @@ def _count_grades(history: History, tasks: Collection[bytes]) -> dict[str, int]:
     return {grade: grades[grade] for grade in ("excellent", "satisfactory", "poor", "byzantine")}
 
 
-def _read_scores(history: History) -> dict[str, int]:
+def _read_scores(history: CommitteeHistory) -> dict[str, int]:
     """The reputation scores of the last snapshot, in ppm, by PeerId."""
     scores: dict[str, int] = {}
     for _, fact in history.facts():
@@ -250,7 +252,9 @@ def _name_all(keys: Iterable[bytes]) -> tuple[str, ...]:
     return tuple(sorted(compute_peer_id(key) for key in keys))
 
 
-def render_ending(summary: Summary, results: Mapping[str, bytes], is_brief: bool) -> list[str]:
+def render_ending(
+    summary: DevnetSummary, results: Mapping[str, bytes], is_brief: bool
+) -> list[str]:
     """The last lines of a run. The command comes after the tasks, so that it stays on the screen.
 
     A failed run is never brief, and ends with its verdict.
@@ -271,7 +275,7 @@ def render_ending(summary: Summary, results: Mapping[str, bytes], is_brief: bool
     ]
 
 
-def render_summary(summary: Summary, results: Mapping[str, bytes]) -> list[str]:
+def render_summary(summary: DevnetSummary, results: Mapping[str, bytes]) -> list[str]:
     """The summary for people: the results of the job, then of the network, in 80 columns.
 
     `results` holds outputs by file name.
@@ -292,7 +296,7 @@ def _render_results(results: Mapping[str, bytes]) -> list[str]:
     return lines
 
 
-def _render_run(summary: Summary) -> list[str]:
+def _render_run(summary: DevnetSummary) -> list[str]:
     seconds = summary.seconds
     grades = ", ".join(f"{count} {name}" for name, count in summary.grades.items() if count)
     rows = [
@@ -318,7 +322,7 @@ def _render_run(summary: Summary) -> list[str]:
     return [f"{name:<14}{text}" for name, text in rows]
 
 
-def _render_verdict(summary: Summary) -> list[str]:
+def _render_verdict(summary: DevnetSummary) -> list[str]:
     lines = [line for cheat in summary.cheats for line in costs.render(cheat)]
     roles = {cheat.peer_id: cheat.role for cheat in summary.cheats}
     for peer in summary.slashed:

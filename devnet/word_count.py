@@ -1,8 +1,8 @@
 """The capability `word-count`, which a devnet's nodes offer for the README's first program."""
 
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 
-WORD_COUNT = Capability(
+WORD_COUNT = CapabilityConfig(
     name="word-count",
     kind="python",
     target="devnet.word_count:count",

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from econode.exec.describe.interfaces import mention
-from econode.exec.describe.option import Interface, Lacking
+from econode.exec.describe.option import Interface, NotOffered
 from econode.exec.describe.options import EXCLUSIONS, OPTIONS, PREREQUISITES
 
 HEAD = """\
@@ -20,7 +20,7 @@ def _list_rows(reasons: list[str]) -> Iterator[str]:
     for option in OPTIONS.values():
         cells = []
         for each in option.interfaces.values():
-            if isinstance(each, Lacking):
+            if isinstance(each, NotOffered):
                 cells.append(f"no ({reasons.index(each.reason) + 1})")
             else:
                 cells.append(", ".join(f"`{name}`" for name in each.name.split("/")))
@@ -34,7 +34,7 @@ def _name(field: str) -> str:
 
 def render() -> str:
     declared = (each for option in OPTIONS.values() for each in option.interfaces.values())
-    reasons = list(dict.fromkeys(each.reason for each in declared if isinstance(each, Lacking)))
+    reasons = list(dict.fromkeys(each.reason for each in declared if isinstance(each, NotOffered)))
     lines = [HEAD, f"| {' | '.join(Interface)} |", "|---|---|---|---|", *_list_rows(reasons)]
     lines += ["", "The reasons:", ""]
     lines += [f"{n}. {text[0].upper()}{text[1:]}." for n, text in enumerate(reasons, 1)]

@@ -144,7 +144,7 @@ def find_reasons() -> dict[str, list[Path]]:
 def _read_reasons(module: ast.Module) -> Iterator[str]:
     for node in ast.walk(module):
         match node:
-            case ast.Call(func=ast.Name(id="Refused"), args=[argument]):
+            case ast.Call(func=ast.Name(id="OperationRefused"), args=[argument]):
                 yield from _read_words(argument)
             case ast.Tuple(elts=[ast.Name(id="index") | ast.Constant(value=0), reason]):
                 yield from _read_words(reason)  # one item of an operation is rejected

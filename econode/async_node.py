@@ -13,10 +13,10 @@ from econode.client import asking, calls, counter, election
 from econode.client.actor_calls import CALL_S, refer
 from econode.client.asking import Explained, Wishes
 from econode.client.barrier import Barrier
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.calls import CallResult
 from econode.client.cell import PATH as CELL
-from econode.client.cell import Cell, Patience, split_owner
+from econode.client.cell import CellHandle, Patience, split_owner
 from econode.client.counter import Count
 from econode.client.data_changes import follow_data
 from econode.client.documents import AsyncDocument
@@ -68,9 +68,9 @@ class AsyncNode:
 
     # Each further feature is a namespace, added by one import here: see client/namespace.py.
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
-        self._runs = work.Runs(caller)
+        self._runs = work.SharedRuns(caller)
 
     async def run(
         self,
@@ -773,7 +773,7 @@ class AsyncNode:
         Yields:
             The cell as `get_cell` returns it: at once, and then whenever its revision changes.
         """
-        cell = Cell(self._caller, name, owner)
+        cell = CellHandle(self._caller, name, owner)
         current = await cell.read()
         while True:
             revision = current["revision"]
@@ -809,7 +809,7 @@ class AsyncNode:
             LeaseLost: The lease could not be obtained in time to use it, or it expired during an
                 async block.
         """
-        return hold(Lease(Cell(self._caller, name, owner), seconds), wait)
+        return hold(Lease(CellHandle(self._caller, name, owner), seconds), wait)
 
     def elect(
         self,
@@ -841,7 +841,7 @@ class AsyncNode:
             LeaseLost: The lease could not be obtained in time to use it, or it expired during an
                 async block.
         """
-        return hold(Lease(Cell(self._caller, name, owner), seconds, value), wait)
+        return hold(Lease(CellHandle(self._caller, name, owner), seconds, value), wait)
 
     async def leader(self, name: str, owner: str | None = None) -> Leader | None:
         """Get the current leader of an election, as far as this node knows.
@@ -853,7 +853,7 @@ class AsyncNode:
         Returns:
             The leader, or None if there is no leader.
         """
-        return await election.find(Cell(self._caller, name, owner))
+        return await election.find(CellHandle(self._caller, name, owner))
 
     def watch_leader(
         self, name: str, owner: str | None = None
@@ -867,7 +867,7 @@ class AsyncNode:
         Yields:
             The leader, or None if there is no leader: at once, and then after each change.
         """
-        return election.follow(Cell(self._caller, name, owner))
+        return election.follow(CellHandle(self._caller, name, owner))
 
     def once(
         self,
@@ -897,7 +897,7 @@ class AsyncNode:
             Refused: Another program still held the lease after `wait` seconds.
             LeaseLost: The lease expired before the job was marked as done.
         """
-        return do_once(Once(Cell(self._caller, name, owner), seconds), wait)
+        return do_once(Once(CellHandle(self._caller, name, owner), seconds), wait)
 
     async def barrier(
         self,
@@ -924,7 +924,7 @@ class AsyncNode:
         Raises:
             Error: `wait` ran out (type `timeout`), or the barrier was deleted (`barrier-broken`).
         """
-        return await Barrier(Cell(self._caller, name, owner), parties, party).cross(wait)
+        return await Barrier(CellHandle(self._caller, name, owner), parties, party).cross(wait)
 
     async def count(self, name: str, by: int = 1, *, owner: str | None = None) -> Count:
         """Add to a shared counter atomically. A new counter starts at 0.
@@ -937,7 +937,7 @@ class AsyncNode:
         Returns:
             The counter's new value, with a fencing token.
         """
-        return await counter.add(Cell(self._caller, name, owner), by)
+        return await counter.add(CellHandle(self._caller, name, owner), by)
 
     async def open_auction(
         self, order: Document, *, key: str | None = None

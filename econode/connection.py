@@ -12,8 +12,8 @@ from typing import Any
 from econode.async_node import AsyncNode
 from econode.client.address import make_place
 from econode.client.authorities import make_context
-from econode.client.caller import Caller
-from econode.client.transport import Blocking, Waiting, finish
+from econode.client.caller import ApiCaller
+from econode.client.transport import AsyncTransport, BlockingTransport, finish
 from econode.node import Node
 
 
@@ -45,11 +45,11 @@ class Connection(Node):
         self._place = make_place(home, url, token)
         self._committee = committee
         self._ca_file = ca_file
-        self._block_callers: list[Caller] = []
+        self._block_callers: list[ApiCaller] = []
 
     @cached_property
-    def _caller(self) -> Caller:  # type: ignore[override]
-        return finish(self._open(Blocking(self._make_tls_context())))
+    def _caller(self) -> ApiCaller:  # type: ignore[override]
+        return finish(self._open(BlockingTransport(self._make_tls_context())))
 
     @cached_property
     def _node(self) -> AsyncNode:  # type: ignore[override]
@@ -84,19 +84,19 @@ class Connection(Node):
             finish(self._caller.close())
 
     def __await__(self) -> Generator[Any, None, AsyncNode]:
-        async_transport = Waiting(self._make_tls_context())
+        async_transport = AsyncTransport(self._make_tls_context())
         caller = yield from self._open(async_transport).__await__()
         return AsyncNode(caller)
 
     async def __aenter__(self) -> AsyncNode:
-        self._block_callers.append(await self._open(Waiting(self._make_tls_context())))
+        self._block_callers.append(await self._open(AsyncTransport(self._make_tls_context())))
         return AsyncNode(self._block_callers[-1])
 
     async def __aexit__(self, *_: object) -> None:
         await self._block_callers.pop().close()
 
     def __enter__(self) -> Node:
-        self._block_callers.append(finish(self._open(Blocking(self._make_tls_context()))))
+        self._block_callers.append(finish(self._open(BlockingTransport(self._make_tls_context()))))
         return _WithBlockNode(self._block_callers[-1], self)
 
     def __exit__(self, *_: object) -> None:
@@ -111,9 +111,9 @@ class Connection(Node):
         is_plain = (self._place.url or "http://").lower().startswith("http://")
         return False if is_plain else make_context(self._ca_file)
 
-    async def _open(self, transport: Blocking | Waiting) -> Caller:
-        caller = Caller(self._place.find, transport, self._committee)
-        caller.report_outages(_warn, Blocking(transport.verify))
+    async def _open(self, transport: BlockingTransport | AsyncTransport) -> ApiCaller:
+        caller = ApiCaller(self._place.find, transport, self._committee)
+        caller.report_outages(_warn, BlockingTransport(transport.verify))
         try:
             await caller.open()
         except BaseException:  # also close the connection if the caller is cancelled
@@ -125,7 +125,7 @@ class Connection(Node):
 class _WithBlockNode(Node):
     """The client of a `with` block."""
 
-    def __init__(self, caller: Caller, connection: Connection) -> None:
+    def __init__(self, caller: ApiCaller, connection: Connection) -> None:
         super().__init__(caller)
         self._connection = connection
 

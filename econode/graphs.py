@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.files import upload
 from econode.errors import Error, GraphFailed, Refused
 from econode.formats.file_calls import find_files
@@ -198,7 +198,9 @@ def parse(path: Path) -> dict[str, Any]:
         raise Error("invalid-graph", f"the graph is not valid TOML: {error}", str(path)) from None
 
 
-async def submit(caller: Caller, job: Job, folder: str | os.PathLike[str], key: str | None) -> str:
+async def submit(
+    caller: ApiCaller, job: Job, folder: str | os.PathLike[str], key: str | None
+) -> str:
     """Submit a graph of dependent tasks, after uploading the files that it names. Returns the
     graph's id."""
     if isinstance(job, Mapping):
@@ -213,13 +215,15 @@ async def submit(caller: Caller, job: Job, folder: str | os.PathLike[str], key: 
         raise
 
 
-async def _submit(caller: Caller, graph: Mapping[str, Any], folder: Path, key: str | None) -> str:
+async def _submit(
+    caller: ApiCaller, graph: Mapping[str, Any], folder: Path, key: str | None
+) -> str:
     body = {"graph": dict(graph), "files": await put_files(caller, list(list_files(graph, folder)))}
     response = await caller.ask_json("POST", "/v1/graphs", body=body, key=key)
     return str(response["id"])
 
 
-async def put_files(caller: Caller, named: Iterable[Named]) -> dict[str, list[dict[str, str]]]:
+async def put_files(caller: ApiCaller, named: Iterable[Named]) -> dict[str, list[dict[str, str]]]:
     """Upload the files that a graph names. Returns the field `files` of `POST /v1/graphs`: for each
     path or pattern in the graph, the names and digests of its files."""
     files: dict[str, list[dict[str, str]]] = {}
@@ -242,7 +246,7 @@ async def put_files(caller: Caller, named: Iterable[Named]) -> dict[str, list[di
     return files
 
 
-async def wait(caller: Caller, graph: str) -> GraphResult:
+async def wait(caller: ApiCaller, graph: str) -> GraphResult:
     """Wait for a graph of tasks to end, and return its results. Raises GraphFailed if it has
     none."""
     with caller.awaiting():

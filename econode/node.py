@@ -15,9 +15,9 @@ from econode.async_node import AsyncNode, Document, Topic
 from econode.client.actor_calls import CALL_S, refer_blocking
 from econode.client.asking import Explained, Wishes
 from econode.client.barrier import Barrier
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.calls import CallResult
-from econode.client.cell import Cell
+from econode.client.cell import CellHandle
 from econode.client.counter import Count
 from econode.client.documents import AsyncDocument
 from econode.client.election import Leader
@@ -479,7 +479,7 @@ class BlockingDocument:
 class BlockingFiles:
     """Blocking client of the files that tasks read and return, as `node.files`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller, self._node = caller, AsyncFiles(caller)
 
     def put(self, path: str | PathLike[str], *, sealed: bool = False) -> NamedFile:
@@ -542,7 +542,7 @@ class BlockingFiles:
 class BlockingOwner:
     """Blocking client of what the dashboard's front page shows, as `node.owner`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller, self._node = caller, AsyncOwner(caller)
 
     def overview(self) -> responses.Overview:
@@ -574,7 +574,7 @@ class BlockingOwner:
 class BlockingPolls:
     """Blocking client of polls, as `node.polls`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller, self._node = caller, AsyncPolls(caller)
 
     def open(
@@ -670,7 +670,7 @@ class BlockingPolls:
 class BlockingRulebook:
     """Blocking client of a committee's changeable rules and its allowances, as `node.rules`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller, self._node = caller, AsyncRulebook(caller)
 
     def get(self) -> responses.Rules:
@@ -732,7 +732,7 @@ class BlockingJobs:
     """Blocking client of a node's jobs, as `node.jobs`. A job is all tasks of one `map`,
     submission, graph or Executor."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller, self._node = caller, AsyncJobs(caller)
 
     def list(self, *, limit: int = 100, cursor: str | None = None) -> responses.JobPage:
@@ -781,7 +781,7 @@ class Node:
         caller: Sends the HTTP requests. `econode.connect` supplies it.
     """
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller, self._node = caller, AsyncNode(caller)
 
     def run(
@@ -1452,7 +1452,7 @@ class Node:
             LeaseLost: The lease could not be obtained in time to use it, or it expired during an
                 async block.
         """
-        return hold_blocking(Lease(Cell(self._caller, name, owner), seconds), wait)
+        return hold_blocking(Lease(CellHandle(self._caller, name, owner), seconds), wait)
 
     def elect(
         self,
@@ -1484,7 +1484,7 @@ class Node:
             LeaseLost: The lease could not be obtained in time to use it, or it expired during an
                 async block.
         """
-        return hold_blocking(Lease(Cell(self._caller, name, owner), seconds, value), wait)
+        return hold_blocking(Lease(CellHandle(self._caller, name, owner), seconds, value), wait)
 
     def leader(self, name: str, owner: str | None = None) -> Leader | None:
         """Get the current leader of an election, as far as this node knows.
@@ -1538,7 +1538,7 @@ class Node:
             Refused: Another program still held the lease after `wait` seconds.
             LeaseLost: The lease expired before the job was marked as done.
         """
-        return do_once_blocking(Once(Cell(self._caller, name, owner), seconds), wait)
+        return do_once_blocking(Once(CellHandle(self._caller, name, owner), seconds), wait)
 
     def barrier(
         self,
@@ -1565,7 +1565,7 @@ class Node:
         Raises:
             Error: `wait` ran out (type `timeout`), or the barrier was deleted (`barrier-broken`).
         """
-        return Barrier(Cell(self._caller, name, owner), parties, party).cross_blocking(wait)
+        return Barrier(CellHandle(self._caller, name, owner), parties, party).cross_blocking(wait)
 
     def count(self, name: str, by: int = 1, *, owner: str | None = None) -> Count:
         """Add to a shared counter atomically. A new counter starts at 0.

@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 from urllib.parse import unquote
 
 from econode.agents.calling import make_rejection_code
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.verdicts import Accept as Accept
 from econode.client.verdicts import judge
 from econode.errors import (
@@ -38,7 +38,7 @@ from econode.formats.pack_format import (
     decode_results,
 )
 from econode.formats.value_bytes import ValueBytes
-from econode.tasks.feeder import Item
+from econode.tasks.feeder import BatchItem
 from econode.tasks.record import warn
 
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
@@ -119,7 +119,7 @@ class OpenTask:
     """The client's record of a task that it waits for: its inputs, seller, price and state."""
 
     task: str
-    inputs: Sequence[Item[Input]] = ()
+    inputs: Sequence[BatchItem[Input]] = ()
     size_bytes: int = 0
     state: str = ""
     executor: str = ""
@@ -185,7 +185,7 @@ class OpenTask:
         """Record that the results of these sellers or checkers lost a vote."""
         self.outvoted = tuple(dict.fromkeys((*self.outvoted, *agents)))
 
-    async def find_status(self, caller: Caller) -> Any:
+    async def find_status(self, caller: ApiCaller) -> Any:
         """Fetch the task's status. Returns None if the node has no record of the task."""
         try:
             return await caller.ask_json("GET", f"/v1/tasks/{self.task}")
@@ -194,7 +194,7 @@ class OpenTask:
                 raise
             return None
 
-    async def _has_ended(self, caller: Caller) -> bool:
+    async def _has_ended(self, caller: ApiCaller) -> bool:
         status = await self.find_status(caller)
         return status is None or status["state"] in FINAL_STATES
 
@@ -211,7 +211,7 @@ class OpenTask:
         if found["verification"] == "votes" and found["score"] is not None:
             self.sure_ppm = _PPM_PER_PERCENT * found["score"]
 
-    async def answer(self, caller: Caller, accept: Accept | None) -> None:
+    async def answer(self, caller: ApiCaller, accept: Accept | None) -> None:
         """Answer a delivered result that no checker verifies: pay for it, except for the share of
         its results that the `accept` callback refuses.
         """
@@ -219,7 +219,7 @@ class OpenTask:
         if paid_ppm is not None:
             await self.pay_unless_ended(caller, paid_ppm, is_judged=bool(accept))
 
-    async def judge(self, caller: Caller, accept: Accept | None) -> int | None:
+    async def judge(self, caller: ApiCaller, accept: Accept | None) -> int | None:
         """Return the share of the price, in ppm, that the delivered result deserves.
 
         Returns None if the result cannot be fetched and the task has ended, so it needs no answer.
@@ -236,14 +236,14 @@ class OpenTask:
             return 0
         return _PPM - _PPM * len(self.refused) // max(1, self.judged)
 
-    async def judge_ended(self, caller: Caller, accept: Accept | None) -> None:
+    async def judge_ended(self, caller: ApiCaller, accept: Accept | None) -> None:
         """Pass unchecked results to `accept`, if the task ended before this client saw them."""
         is_unjudged = self.checks == "accepted" and not self.is_answered
         if accept and is_unjudged and self.state == "settled":
             self.is_judged_late = True
             await self._rate_late(caller, await self._apply_accept(caller, accept))
 
-    async def pay_unless_ended(self, caller: Caller, paid_ppm: int, *, is_judged: bool) -> None:
+    async def pay_unless_ended(self, caller: ApiCaller, paid_ppm: int, *, is_judged: bool) -> None:
         """Pay a share of the price, unless the task has ended meanwhile.
 
         A task ends without this payment if the time for the buyer's answer runs out, as while this
@@ -258,7 +258,9 @@ class OpenTask:
             self.is_answered = True
             await self._rate_late(caller, self.refused)
 
-    async def pay(self, caller: Caller, paid_ppm: int = _PPM, *, is_judged: bool = False) -> None:
+    async def pay(
+        self, caller: ApiCaller, paid_ppm: int = _PPM, *, is_judged: bool = False
+    ) -> None:
         """Pay a share of the price, and wait until the committee has recorded that.
 
         If the task was opened with another API token, this client may not answer. Unless it has
@@ -275,7 +277,7 @@ class OpenTask:
                 raise
         self.is_answered = True
 
-    async def fetch_result(self, caller: Caller) -> Result:
+    async def fetch_result(self, caller: ApiCaller) -> Result:
         """Fetch the result of a task that has ended. Raises TaskFailed if it has none."""
         if self.is_invalid:
             payment = _TOO_LATE if self.is_judged_late else "and was not paid"
@@ -298,8 +300,8 @@ class OpenTask:
         return self._make_result(await self._fetch(caller), self.task, self.price)
 
     async def fetch_outcomes(
-        self, caller: Caller, accept: Accept | None = None
-    ) -> tuple[list[Done], list[Item[Input]]]:
+        self, caller: ApiCaller, accept: Accept | None = None
+    ) -> tuple[list[Done], list[BatchItem[Input]]]:
         """Fetch the outcome of each input of a task that has ended.
 
         Also returns the inputs of a pack that have no outcome and were not paid for, so that they
@@ -325,7 +327,7 @@ class OpenTask:
             outcome.__cause__ = error
         return [Done(number, task_input, outcome) for number, task_input, *_ in self.inputs], []
 
-    async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
+    async def _unpack(self, caller: ApiCaller) -> tuple[list[Done], list[BatchItem[Input]]]:
         results = await self._fetch_items(caller)
         reasons = {}
         if any(status not in (OUTPUT, LEFT_OUT) for status, _ in results):
@@ -353,7 +355,9 @@ class OpenTask:
             outcomes.append(Done(item.number, item.given, outcome))
         return outcomes, left_out
 
-    async def _unpack_disputed(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
+    async def _unpack_disputed(
+        self, caller: ApiCaller
+    ) -> tuple[list[Done], list[BatchItem[Input]]]:
         """Split a pack that is not reproducible into outcomes, as `_unpack` does. Only the inputs
         whose results the checkers confirmed get a result; the others get `NotReproducible`."""
         dispute, output = await self._fetch_dispute(caller)
@@ -382,7 +386,7 @@ class OpenTask:
             outcomes.append(Done(item.number, item.given, outcome))
         return outcomes, left_out
 
-    async def _fetch_dispute(self, caller: Caller) -> tuple[dict[str, Any], bytes | None]:
+    async def _fetch_dispute(self, caller: ApiCaller) -> tuple[dict[str, Any], bytes | None]:
         """Fetch why the task is not reproducible, and the seller's output if it is available."""
         dispute = await caller.ask_json("GET", f"/v1/tasks/{self.task.partition('.')[0]}/dispute")
         dispute["items"] = set(dispute["items"])
@@ -424,11 +428,11 @@ class OpenTask:
         result.checks = "none" if self.checks == "all" and not self.is_checked else self.checks
         return result
 
-    async def _send_answer(self, caller: Caller, paid_ppm: int) -> None:
+    async def _send_answer(self, caller: ApiCaller, paid_ppm: int) -> None:
         path = f"/v1/tasks/{self.task}/answer"
         await caller.ask_json("POST", path, {"judged": self.judged}, body={"paid_ppm": paid_ppm})
 
-    async def _rate_late(self, caller: Caller, numbers: Iterable[int]) -> None:
+    async def _rate_late(self, caller: ApiCaller, numbers: Iterable[int]) -> None:
         """Rate results that were paid before `accept` saw them. An earlier attempt has rated its
         own packs, and a token may rate only the tasks that it has opened."""
         is_pack = len(self.inputs) > 1
@@ -444,7 +448,7 @@ class OpenTask:
                     raise
                 return
 
-    async def _apply_accept(self, caller: Caller, accept: Accept) -> Iterable[int]:
+    async def _apply_accept(self, caller: ApiCaller, accept: Accept) -> Iterable[int]:
         """Note the results that `accept` refuses. Returns the numbers of all results."""
         if len(self.inputs) < 2:
             outputs = {0: await self._fetch(caller)}
@@ -457,10 +461,10 @@ class OpenTask:
         self.judged = len(outputs)
         return outputs.keys()
 
-    async def _fetch_items(self, caller: Caller) -> list[ItemResult]:
+    async def _fetch_items(self, caller: ApiCaller) -> list[ItemResult]:
         return decode_results(await self._fetch(caller), len(self.inputs))
 
-    async def _fetch(self, caller: Caller) -> bytes:
+    async def _fetch(self, caller: ApiCaller) -> bytes:
         answer = await caller.send("GET", f"/v1/tasks/{self.task}/result")
         self.why = read_why(answer.headers)
         return answer.content

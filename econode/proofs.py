@@ -51,7 +51,7 @@ def check_proof(
     from node.home.folder import read_genesis
     from node.ledger.audit.formed_proofs import check_document
     from node.ledger.audit.light_files import read_anchor
-    from node.ledger.audit.proven import Trust
+    from node.ledger.audit.proven import TrustRoots
     from protocols.ledger.proofs.light import make_anchor
 
     committees = {trust} if isinstance(trust, str) else set(trust)
@@ -61,7 +61,9 @@ def check_proof(
             make_anchor(parsed_genesis) if anchor is None else read_anchor(Path(anchor))
         )
         now_ms = time.time_ns() // 1_000_000
-        proven = check_document(document, Trust(parsed_genesis, trusted_anchor), now_ms, committees)
+        proven = check_document(
+            document, TrustRoots(parsed_genesis, trusted_anchor), now_ms, committees
+        )
     except EconodeError as error:
         raise ValueError(str(error)) from error
     statement: dict[str, Any] = msgspec.to_builtins(proven)

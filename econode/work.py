@@ -18,7 +18,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from econode.client.caller import Caller, name_hirer
+from econode.client.caller import ApiCaller, name_hirer
 from econode.client.transport import finish
 from econode.client.wishing import wait_for_seller
 from econode.errors import Error, Refused, TaskFailed
@@ -33,10 +33,10 @@ from econode.outcomes import Result as Result
 from econode.plain_text import normalise_list
 from econode.tasks.acceptance import answer_delivered
 from econode.tasks.driver import drive, submit_all
-from econode.tasks.feeder import Feeder, Parcel, is_unanswered
-from econode.tasks.follower import Follower
-from econode.tasks.record import MARK_BYTES, JobRecord
-from econode.tasks.scheduler import AHEAD, FIRST_TASKS, Pace, Scheduler
+from econode.tasks.feeder import Feeder, TaskInputs, is_unanswered
+from econode.tasks.follower import TaskFollower
+from econode.tasks.record import MARK_BYTES, JobAttempt
+from econode.tasks.scheduler import AHEAD, FIRST_TASKS, SchedulingOptions, TaskScheduler
 from econode.tasks.shared_events import SharedEvents
 from econode.tasks.shared_opening import INPUT_BYTES_MAX, SharedOpening
 
@@ -166,7 +166,7 @@ def _select_options(terms: Terms) -> dict[str, Any]:
     return {name: value for name, value in terms.items() if name not in _NOT_OPTIONS}
 
 
-async def _await_seller(caller: Caller, capability: str, terms: Terms) -> None:
+async def _await_seller(caller: ApiCaller, capability: str, terms: Terms) -> None:
     if seconds := terms.get("wait_for_seller"):
         wish = {
             "capability": capability,
@@ -185,7 +185,7 @@ def make_limit_fields(budget: int | None, seconds: float | None) -> dict[str, in
 
 
 async def submit(
-    caller: Caller,
+    caller: ApiCaller,
     capability: str,
     inputs: Iterable[Input],
     terms: Terms,
@@ -204,10 +204,10 @@ async def submit(
     return [parcel.task async for parcel in submit_all(feeder)], feeder.position or 0
 
 
-class Runs:
+class SharedRuns:
     """Makes the `run`s of one client, which share requests and a stream of events."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
         self._shared: dict[int, tuple[SharedOpening, SharedEvents]] = {}
         """By process, since a fork leaves the background threads behind."""
@@ -244,7 +244,7 @@ class Runs:
                 await _await_seller(caller, capability, terms)
                 kind = (capability, repr(terms), will_judge, *name_hirer().values())
 
-                def feed(sender: Caller, inputs: Sequence[bytes]) -> Feeder[Any]:
+                def feed(sender: ApiCaller, inputs: Sequence[bytes]) -> Feeder[Any]:
                     return make_feeder(
                         sender, capability, inputs, terms, None, will_judge=will_judge
                     )
@@ -259,7 +259,7 @@ class Runs:
         )
 
 
-async def _give_up(caller: Caller, task: str, events: SharedEvents) -> None:
+async def _give_up(caller: ApiCaller, task: str, events: SharedEvents) -> None:
     """End the task of a cancelled `run`, whose id nobody knows.
 
     A finished one cannot be cancelled, and would be paid at its deadline. Until then it would block
@@ -273,7 +273,7 @@ async def _give_up(caller: Caller, task: str, events: SharedEvents) -> None:
 
 
 async def work_off(
-    caller: Caller,
+    caller: ApiCaller,
     capability: str,
     inputs: Iterable[Input],
     terms: Terms,
@@ -295,16 +295,16 @@ async def work_off(
         detail = f"expected at least 1 input in progress, got {ahead}"
         raise Error("invalid-option", detail, "ahead", "pass None to let the node choose")
     await _await_seller(caller, capability, terms)
-    record = JobRecord(caller, name=name or capability, key=key, total=total, budget=budget)
+    record = JobAttempt(caller, name=name or capability, key=key, total=total, budget=budget)
     await record.open()
     is_unconstrained = not terms.get("pool") and not terms.get("hurry")
     anywhere = is_unconstrained and caller.allows_any_committee
     feeder = make_feeder(caller, capability, inputs, terms, None, anywhere, will_judge=bool(accept))
     may_pack = is_unconstrained and not terms.get("retries") and (total is None or total > AHEAD)
     first_tasks = AHEAD if total is None else FIRST_TASKS
-    scheduler = Scheduler(Pace(may_pack, first_tasks, ahead=ahead, is_lazy=True))
+    scheduler = TaskScheduler(SchedulingOptions(may_pack, first_tasks, ahead=ahead, is_lazy=True))
     feeder.join(record, scheduler, _make_input_digester(capability, terms) if key else None)
-    follower = Follower(caller)
+    follower = TaskFollower(caller)
     progress: dict[str, Any] = {"done": 0, "failed": 0}
     try:
         async with aclosing(drive(feeder, follower)) as events:
@@ -329,11 +329,11 @@ async def work_off(
 
 async def _collect_outcomes(
     feeder: Feeder[Input],
-    follower: Follower,
-    event: Parcel[Input] | OpenTask,
+    follower: TaskFollower,
+    event: TaskInputs[Input] | OpenTask,
     accept: Accept | None,
 ) -> list[Done]:
-    if isinstance(event, Parcel):
+    if isinstance(event, TaskInputs):
         if not event.fault:
             return []
         failed = TaskFailed("", str(event.fault), failure_codes.NOT_SUBMITTED)
@@ -378,7 +378,7 @@ def _make_input_digester(capability: str, terms: Terms) -> Callable[[Input], byt
 
 
 def make_feeder(
-    caller: Caller,
+    caller: ApiCaller,
     capability: str,
     inputs: Iterable[Input],
     terms: Terms,
@@ -406,7 +406,7 @@ def make_feeder(
 
 
 async def wait(
-    caller: Caller, task: str, accept: Accept | None, shared: SharedEvents | None = None
+    caller: ApiCaller, task: str, accept: Accept | None, shared: SharedEvents | None = None
 ) -> Result:
     """Wait for the result of a task that this node submitted earlier. Raises TaskFailed."""
     pack, is_item, _ = task.partition(".")
@@ -420,7 +420,7 @@ async def wait(
 
 
 async def wait_behind(
-    caller: Caller,
+    caller: ApiCaller,
     task: str,
     accept: Accept | None,
     start: int | None,
@@ -428,7 +428,7 @@ async def wait_behind(
 ) -> Result:
     """Wait for a task's result by following the committee's log after position `start`, where the
     task was submitted, if that is known. Raises TaskFailed if the task fails."""
-    async with aclosing(Follower(caller, shared=shared)) as follower:
+    async with aclosing(TaskFollower(caller, shared=shared)) as follower:
         follower.add(OpenTask(task), start)
         while (opened := await follower.next()).state not in FINAL_STATES:
             await opened.answer(caller, accept)

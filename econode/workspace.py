@@ -29,13 +29,13 @@ from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.formats.messages import STDERR, STDOUT, Done, Interrupt
 from econode.exec.formats.steps import IDLE_SECONDS, INPUT_BYTES_MAX
 from econode.exec.handover import CommandOptions, check_summary, make_workspace_request, read_argv
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.program_display import ProgramDisplay, open_caller
 from econode.exec.routes import SHOW
 from econode.exec.run.ports import Forwarder
 from econode.exec.summary import Summary
 from econode.exec.workspaces.entrance import open_workspace_files
-from econode.exec.workspaces.step import Step, StepOptions
+from econode.exec.workspaces.step import StepOptions, WorkspaceStep
 from econode.exec.workspaces.step_variables import choose_for_step, find_terms
 from econode.node import Node
 from econode.problem import Problem
@@ -93,7 +93,7 @@ class Workspace:
             self.job = self._attendant.job
             display = ProgramDisplay(Interface.PYTHON, is_quiet=False)
             try:
-                link = Link(partial(open_caller, connect_anew(node).describe()), display)
+                link = NodeLink(partial(open_caller, connect_anew(node).describe()), display)
                 self._link = opened.enter_context(closing(link))
                 job = link.call(SHOW, prefix=self.job)
                 self._command = find_running(link, job)
@@ -165,7 +165,7 @@ class Workspace:
     def _run_step(
         self, options: StepOptions, display: _StepDisplay, timeout: float | None
     ) -> tuple[int, bool]:
-        step = Step(self._command, self._files, display)
+        step = WorkspaceStep(self._command, self._files, display)
         has_timed_out = threading.Event()
 
         def kill() -> None:

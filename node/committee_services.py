@@ -11,11 +11,11 @@ from node.monitoring.evidence import Docket
 from node.monitoring.fact_lines import FactLines, tell_submitted
 from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import Announcer
-from node.network.replication.blob_pins import Keeper
+from node.network.replication.blob_pins import BlobPinner
 from node.pbft.journal import Journal
 from node.place import Place
 from node.services.trading import list_trading_alarms
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 
 
 class CommitteeServices:
@@ -37,7 +37,7 @@ class CommitteeServices:
         if place.light is not None:
             self.services.alarms.append(place.light.list_alarms)
 
-    def _log_submitted(self, request: Request) -> None:
+    def _log_submitted(self, request: VerifiedOperation) -> None:
         tell_submitted(request, self.place.committee, self.place.name)
 
     async def join(self) -> None:
@@ -47,7 +47,9 @@ class CommitteeServices:
         node = self.place.node
         place.account.open_journal(Journal(node.home.journal_path / place.id.hex()))
         await services.load()
-        keeper = services.share(Keeper(place.chain.state, node.blobs.store.store, node.key.public))
+        keeper = services.share(
+            BlobPinner(place.chain.state, node.blobs.store.store, node.key.public)
+        )
         meter = services[Telemetry].meter(place)
         for listener in (place.account, *services.listeners, meter, FactLines(place), keeper):
             node.driver.add_listener(place.id, listener)
@@ -64,4 +66,4 @@ class CommitteeServices:
             if place.light is not None:
                 parts.start_vital(place.light.run)
             self.services.start(parts)
-            parts.start_soon(self.services[Keeper].recall, place.node.ledger, place.id)
+            parts.start_soon(self.services[BlobPinner].recall, place.node.ledger, place.id)

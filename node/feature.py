@@ -47,7 +47,7 @@ class Socket:
 
 
 @dataclass(frozen=True)
-class Cut:
+class HistoryCut:
     """The loss of a committee's history from `position` on. Another history will reuse its
     positions, nonces, task ids, tab numbers and cell revisions.
     """
@@ -84,7 +84,7 @@ class Cut:
 class Rewinder(Protocol):
     """A service whose file refers to the ledger."""
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Durably forget what only the lost history had. May be repeated. Raises Problem."""
 
 

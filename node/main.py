@@ -16,7 +16,7 @@ from identity.errors import EconodeError
 from identity.keys import PrivateKey, compute_peer_id
 from node.agents.lone_seller import add_accepted_native
 from node.api import server as api
-from node.api.guard import Hosts, Limits
+from node.api.guard import Hosts, TokenLimits
 from node.api.node_service import NodeService
 from node.api.server import Api
 from node.home.config import Config
@@ -30,7 +30,7 @@ from node.machine.interrupts import INTERRUPTED, end_at_once, get_hangup
 from node.native import promise as native
 from node.native.fitness import check_fitness
 from node.network.links.transport import ListenError, TransportError
-from node.node import Node, open_node
+from node.node import RunningNode, open_node
 from node.problem import Problem
 from node.scripts.prepare import prepare_capabilities
 from protocols.genesis import Genesis
@@ -156,7 +156,7 @@ class _StopSignals:
 async def _serve(
     home: Home,
     config: Config,
-    node: Node,
+    node: RunningNode,
     stop: _StopSignals,
     listener: socket.socket,
     monitoring_listener: socket.socket | None,
@@ -165,7 +165,7 @@ async def _serve(
     service = NodeService(node, stop.asked)
     hosts = Hosts(config.api.remote, frozenset(config.api.hosts))
     requests_per_s = config.api.requests_per_s
-    limits = Limits(config.api.requests_under_way_max, requests_per_s, 2 * requests_per_s)
+    limits = TokenLimits(config.api.requests_under_way_max, requests_per_s, 2 * requests_per_s)
     server = Api(service, home.load_token(), hosts, limits)
     async with trio.open_nursery() as nursery:
         port = await nursery.start(server.serve, listener)
@@ -206,7 +206,9 @@ async def _serve(
             server.stop()
 
 
-async def _run_api_dependent_services(node: Node, service: NodeService, stop: trio.Event) -> None:
+async def _run_api_dependent_services(
+    node: RunningNode, service: NodeService, stop: trio.Event
+) -> None:
     async with trio.open_nursery() as nursery:
         for run in node.services.api_runs:
             nursery.start_soon(node.ledger.troubles.supervise, run, service)

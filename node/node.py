@@ -16,7 +16,7 @@ from crdt.exchange import AntiEntropyMessage
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
 from node.agents.capabilities import list_capabilities
-from node.agents.work.executor import Executor, read_limits
+from node.agents.work.executor import CapabilityExecutor, read_limits
 from node.agents.work.limits import count_workers
 from node.committee_services import CommitteeServices
 from node.feature import load_features
@@ -79,7 +79,7 @@ _CORE_SERVICES: tuple[Callable[[NodeContext], object], ...] = (
 )
 
 
-class Node(NodeContext):
+class RunningNode(NodeContext):
     """A running node: the core's services, and those of each feature."""
 
     def __init__(
@@ -219,7 +219,7 @@ class Node(NodeContext):
 @asynccontextmanager
 async def open_node(
     home: Home, config: Config, key: PrivateKey, genesis: Genesis
-) -> AsyncIterator[Node]:
+) -> AsyncIterator[RunningNode]:
     """A running node until the end of the block.
 
     Raises Problem, LedgerError, VoteLogError or ListenError when it cannot start or go on.
@@ -240,7 +240,7 @@ async def open_node(
             try:
                 reserve_log(home.votes_path)
                 reserve_log(home.ledger_path)
-                node = Node(home, config, key, genesis, ledger, vote_log, grants, *stores)
+                node = RunningNode(home, config, key, genesis, ledger, vote_log, grants, *stores)
                 await node.start()
                 _warn_if_no_fault_tolerance(node)
                 async with trio.open_nursery() as nursery:
@@ -279,7 +279,7 @@ def _check_single_member(genesis: Genesis, config: Config, key: PrivateKey) -> N
         )
 
 
-def _warn_if_no_fault_tolerance(node: Node) -> None:
+def _warn_if_no_fault_tolerance(node: RunningNode) -> None:
     """Warn if the committee is too small to survive a faulty member.
 
     The warning is logged only on a member: other nodes may not have caught up with membership
@@ -294,8 +294,8 @@ def _warn_if_no_fault_tolerance(node: Node) -> None:
         )
 
 
-def _make_executor(home: Home, config: Config) -> Executor:
-    return Executor(
+def _make_executor(home: Home, config: Config) -> CapabilityExecutor:
+    return CapabilityExecutor(
         [spec for pair in pair_judges(config, list_capabilities) for spec in pair if spec],
         read_limits(config),
         count_workers(config),

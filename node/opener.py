@@ -20,7 +20,7 @@ from node.place import NodeContext, Place, open_place
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.ledger.committee_model import Formed
 from protocols.ledger.members.committees import derive_founding
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 logger = logging.getLogger("econode.opener")
 
@@ -80,7 +80,7 @@ class Opener(Woken):
                         nursery.start_soon(services.run)
                 await self._news.wait()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if executed.find(CommitteeFormed):
             self._news.set()
 

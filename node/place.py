@@ -19,7 +19,7 @@ import trio
 
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
-from node.agents.work.executor import Executor
+from node.agents.work.executor import CapabilityExecutor
 from node.home.addresses import is_wildcard
 from node.home.config import Config
 from node.home.contacts import CONTACT_ADDRESSES_MAX, REPLY_VALID_MS, KeptContact
@@ -28,27 +28,27 @@ from node.home.folder import Home
 from node.home.interfaces import add_lan_address, expand_wildcards, list_container_names
 from node.ledger.epoch_ends import seek_ends
 from node.ledger.ledger import Ledger
-from node.ledger.light.following import MARKET_FRESH_SECONDS, REQUESTERS_MAX, Following
+from node.ledger.light.following import MARKET_FRESH_SECONDS, REQUESTERS_MAX, LightFollowing
 from node.ledger.light.logs import LightLogs
 from node.ledger.replay import Replayed, replay
 from node.ledger.views import Views
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms, read_timer_ms
-from node.network.links.address_book import AddressBook, Standing, is_usable
+from node.network.links.address_book import AddressBook, RecordWorth, is_usable
 from node.network.links.circuit import is_circuit
 from node.network.links.relay import read_limits
 from node.network.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress, Transport
 from node.network.nearby.neighbours import Neighbours
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from node.network.replication.blobs import Blobs
+from node.network.replication.blobs import BlobExchange
 from node.network.replication.peer_logs import Logs
 from node.network.replication.receipts import Receipts
 from node.network.replication.seals import Seals
 from node.pbft.account import Account
 from node.pbft.accuser import Accuser
 from node.pbft.driver import Driver
-from node.pbft.payer import Payer
+from node.pbft.payer import TransferBatcher
 from node.pbft.vote_log import VoteLog
 from node.problem import Problem
 from node.service_set import ServiceSet
@@ -93,7 +93,7 @@ class NodeContext:
         genesis: Genesis,
         ledger: Ledger,
         vote_log: VoteLog,
-        executor: Executor,
+        executor: CapabilityExecutor,
     ) -> None:
         self.home = home
         self.config = config
@@ -135,7 +135,7 @@ class NodeContext:
         self.started_ms = read_timer_ms()
         self.ledger = ledger
         self.transport = self._make_transport()
-        self.blobs = Blobs(
+        self.blobs = BlobExchange(
             AsyncBlobStore(
                 BlobStore(home.blobs_path, bytes_max=config.storage.blob_store_bytes_max)
             ),
@@ -187,15 +187,15 @@ class NodeContext:
         """
         return key in self.contacts or self.is_account(key)
 
-    def _classify_peer(self, key: bytes) -> Standing:
+    def _classify_peer(self, key: bytes) -> RecordWorth:
         if key == self.key.public or key in self.contacts or self._is_needed(key):
-            return Standing.NEEDED
+            return RecordWorth.NEEDED
         if not self.is_account(key):
-            return Standing.UNKNOWN
+            return RecordWorth.UNKNOWN
         is_partner = any(key in peers for peers in self.partners.values())
         if is_partner or key in self.actor_peers:
-            return Standing.NEEDED
-        return Standing.ACCOUNT
+            return RecordWorth.NEEDED
+        return RecordWorth.ACCOUNT
 
     def note_account(self, key: bytes) -> None:
         """On a light node, record that a key has an account, for example a key that the node knew
@@ -398,17 +398,19 @@ class Place:
             checkpoint_batches=chain.state.parameters.checkpoint_batches,
         )
         core.checkpoints.recall(replayed.passed)
-        self.light: Following | None = None
+        self.light: LightFollowing | None = None
         """On a light node, the follower that replaces its copy of the log; else None."""
         if isinstance(node.logs, LightLogs):
-            self.light = Following(chain, core, node.driver, node.transport, node.ledger, node.logs)
+            self.light = LightFollowing(
+                chain, core, node.driver, node.transport, node.ledger, node.logs
+            )
             self.light.on_members_changed = node.update_peers
         self.seat = Seat(core) if self.light is None else self.light.seat
         self.views = Views(make_chain, node.ledger, node.logs)
         self.receipts = Receipts(lambda: self.committee, node.key, node.blobs, node.send_to)
         submitter = Submitter(self.committee, node.key, chain.get_next_nonce(node.key.public))
         self.account = Account(node.driver, self.seat, submitter)
-        self.payer = Payer(self.account)
+        self.payer = TransferBatcher(self.account)
         self.accuser = Accuser(chain, self.seat, self.account, node.key.public)
 
     @property

@@ -46,11 +46,11 @@ OptionalDigest = Annotated[bytes, msgspec.Meta(max_length=32)]
 # --- statements -------------------------------------------------------------------------------
 
 
-class Statement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class SignedPayload(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Base of signed payloads."""
 
 
-class PrePrepare(Statement, frozen=True):
+class PrePrepare(SignedPayload, frozen=True):
     """The primary of `view` proposes the batch `digest` at `seq`."""
 
     view: U63
@@ -58,7 +58,7 @@ class PrePrepare(Statement, frozen=True):
     digest: Digest
 
 
-class Prepare(Statement, frozen=True):
+class Prepare(SignedPayload, frozen=True):
     """A backup accepts the proposal."""
 
     view: U63
@@ -66,7 +66,7 @@ class Prepare(Statement, frozen=True):
     digest: Digest
 
 
-class Commit(Statement, frozen=True):
+class Commit(SignedPayload, frozen=True):
     """A member holds a prepared certificate. `clock_ms` is its reading of the time."""
 
     view: U63
@@ -75,7 +75,7 @@ class Commit(Statement, frozen=True):
     clock_ms: TimeMs
 
 
-class Checkpoint(Statement, frozen=True):
+class Checkpoint(SignedPayload, frozen=True):
     """The hash of the log's head and the digest of the whole state after `seq`
     (`protocols/state_tree.py`)."""
 
@@ -94,7 +94,7 @@ class PreparedProof(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     prepares: Annotated[tuple[VoteBytes, ...], msgspec.Meta(max_length=QUORUM_MAX)]
 
 
-class ViewChange(Statement, frozen=True):
+class ViewChange(SignedPayload, frozen=True):
     """Announces that the signer has left all views below `view`.
 
     `certificate` proves the log's head, or the checkpoint, at `base`. It is empty if `base` is
@@ -116,7 +116,7 @@ class Assigned(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     digest: Digest
 
 
-class NewView(Statement, frozen=True):
+class NewView(SignedPayload, frozen=True):
     """The primary of `view` begins that view. `view_changes` are the SHA-256 of q VIEW-CHANGE
     statements. `proposals` is computed from them, and every backup computes it again.
     """

@@ -5,8 +5,8 @@ A frame is one encoded peer message (a "hop message"). An epoch is the period be
 a committee's members or rules. The vote log is this member's durable record of what it signed.
 
 There is no I/O: frames and the time come in, and a `Step` (the actions to perform) goes out, so the
-simulator runs this same code. A frame that no honest peer would send becomes a `Fault` of the peer
-that delivered it; it never changes a core's state and never ends the process.
+simulator runs this same code. A frame that no honest peer would send becomes a `PeerFault` of the
+peer that delivered it; it never changes a core's state and never ends the process.
 """
 
 from collections.abc import Iterable, Sequence
@@ -61,9 +61,9 @@ from protocols.pbft.catch_up import CatchUp
 from protocols.pbft.core import Core
 from protocols.pbft.epoch import find_entry
 from protocols.pbft.followed import EndSeeker
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.restore import make_core, restore
-from protocols.step import Certified, Fault, Persist, Send, Step
+from protocols.step import Certified, PeerFault, Persist, Send, Step
 from protocols.tasks.task_logs import GiveTaskLog, WantTaskLog
 
 FORGED_MAX = 8
@@ -112,7 +112,7 @@ class Seat:
     def is_paused(self) -> bool:
         return self.catch_up.is_paused
 
-    def load(self, operations: Sequence[bytes]) -> tuple[Request, ...]:
+    def load(self, operations: Sequence[bytes]) -> tuple[VerifiedOperation, ...]:
         return load_batch(self.core, operations)
 
     def restore(self, rows: Iterable[Persist], now_ms: int) -> Step:
@@ -164,7 +164,7 @@ class Seat:
 
     def end_wait(self, now_ms: int) -> Step:
         """Stop waiting for followers' batches after a restore from a backup; see
-        `Memory.end_wait`."""
+        `SigningMemory.end_wait`."""
         if self.is_halted:
             return Step()
         return self._go_on(self.catch_up.end_wait(now_ms), now_ms)
@@ -214,7 +214,7 @@ class Seat:
             return Step()
         return self._go_on(self.core.on_durable(position, now_ms), now_ms)
 
-    def on_own_requests(self, requests: Iterable[Request], now_ms: int) -> Step:
+    def on_own_requests(self, requests: Iterable[VerifiedOperation], now_ms: int) -> Step:
         """Pass operations that this node signed itself to the core for ordering."""
         if self.is_halted:
             return Step()
@@ -333,9 +333,9 @@ class Seat:
                 self.core.on_vote(statement, vote, step, direct=direct, now_ms=now_ms)
             except ForgedSignature as error:
                 forged += 1
-                step.faults.append(Fault(peer, str(error), violations=1))
+                step.faults.append(PeerFault(peer, str(error), violations=1))
             except InvalidBytes as error:
-                step.faults.append(Fault(peer, str(error)))
+                step.faults.append(PeerFault(peer, str(error)))
             except _OtherEpoch as error:
                 other_epoch = error
         if other_epoch is not None:
@@ -353,7 +353,7 @@ class Seat:
         step = self.core.on_requests(requests, now_ms, peer)
         if fault is not None:
             violations = FORGED_SUBMIT_VIOLATIONS if isinstance(fault, ForgedSignature) else 0
-            step.faults.append(Fault(peer, str(fault), violations))
+            step.faults.append(PeerFault(peer, str(fault), violations))
         return step
 
     def _parse_change(self, data: bytes, kind: str) -> Statement:
@@ -394,7 +394,7 @@ class Router:
         try:
             return seat.handle(peer, message, now_ms)
         except InvalidBytes as error:
-            return Step(faults=[Fault(peer, str(error))])
+            return Step(faults=[PeerFault(peer, str(error))])
 
     def on_timer(self, now_ms: int) -> Step:
         step = Step()

@@ -85,7 +85,7 @@ class Send:
 
 
 @dataclass(frozen=True, slots=True)
-class Executed:
+class BatchToStore:
     """A committed and executed batch, as the ledger stores it."""
 
     committee: bytes
@@ -130,7 +130,7 @@ class ServeBatches:
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class StateSnapshot:
     """The state after the stable checkpoint at `position`, to be kept and served."""
 
     committee: bytes
@@ -214,7 +214,7 @@ class ServeChunks:
     chunks: tuple[int, ...]
 
 
-History = Executed | Snapshot | TransferBegun | ChunkFetched | Transferred | EndsProven
+History = BatchToStore | StateSnapshot | TransferBegun | ChunkFetched | Transferred | EndsProven
 """The events that the ledger stores, in order."""
 Serve = ServeBatches | ServeOffer | ServeChunks
 
@@ -228,7 +228,7 @@ class Equivocation:
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class PeerFault:
     """A peer violated the protocol; its score falls."""
 
     peer: bytes
@@ -248,12 +248,12 @@ class Step(msgspec.Struct):
     sends: list[Send] = []
     votes: list[tuple[bytes, bytes]] = []
     """(committee, statement) to every other member; joined into few frames."""
-    executed: list[Executed] = []
+    executed: list[BatchToStore] = []
     certified: list[Certified] = []
-    states: list[Snapshot | TransferBegun | ChunkFetched | Transferred | EndsProven] = []
+    states: list[StateSnapshot | TransferBegun | ChunkFetched | Transferred | EndsProven] = []
     serve: list[Serve] = []
     evidence: list[Equivocation] = []
-    faults: list[Fault] = []
+    faults: list[PeerFault] = []
     wake_ms: int | None = None
 
     def extend(self, other: Step) -> None:
@@ -276,17 +276,17 @@ class Step(msgspec.Struct):
         executed = list(self.executed)
         for state in self.states:
             if isinstance(state, Transferred):
-                later: list[Executed] = []
+                later: list[BatchToStore] = []
                 for batch in executed:
                     if batch.committee == state.committee and batch.position <= state.position:
                         yield batch
                     else:
                         later.append(batch)
                 executed = later
-            if not isinstance(state, Snapshot):
+            if not isinstance(state, StateSnapshot):
                 yield state
         yield from executed
-        yield from (state for state in self.states if isinstance(state, Snapshot))
+        yield from (state for state in self.states if isinstance(state, StateSnapshot))
 
     def wake(self, at_ms: int | None) -> None:
         if at_ms is not None and (self.wake_ms is None or at_ms < self.wake_ms):

@@ -18,6 +18,7 @@ REMEDIES: dict[str, dict[str, str]] = {
         "one_way": "look the service up by its class, or move the feature to a later subject",
     },
     "test_folder_sizes.py": {"is_crowded": "split the folder into packages by subject"},
+    "test_class_names.py": {"share_a_name": "give the new class a name that says what it is"},
     "test_surface.py": {"": "extend what exists; CONTRIBUTING.md explains the budget"},
     "test_suite.py": {
         "each_registry": "update the name in tests/registries.py",

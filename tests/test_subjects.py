@@ -143,7 +143,7 @@ def test_the_core_imports_no_extra():
     [
         "import node.extras.polls.service",
         "from node.extras import polls",
-        "def f():\n    from node.extras.polls.service import Polls",
+        "def f():\n    from node.extras.polls.service import PollService",
     ],
 )
 def test_an_import_of_an_extra_is_noticed(source):

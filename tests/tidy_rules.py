@@ -52,8 +52,8 @@ STAGES = ("describe", "place", "pack", "run", "deliver")
 EXEC_SHARED = ("display", "link", "path_names", "routes", "transfer")
 """The only modules of `econode/exec` outside the stages that a stage may import."""
 STAGE_DRIVERS = (
-    *("place.auction.Auction", "place.placer.Placer"),
-    *("pack.approval.Approver", "pack.packer.Packer"),
+    *("place.auction.BidCollector", "place.placer.Placer"),
+    *("pack.approval.Approver", "pack.packer.ProjectPacker"),
 )
 """The classes that do a stage's work. Only the leaders of a job call them from outside."""
 FLAGS = {name for each in list_offered(Interface.CLI).values() for name in each.name.split("/")}

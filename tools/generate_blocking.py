@@ -39,7 +39,7 @@ BLOCKING_TYPES = {
 }
 OWN_IMPORTS = {
     "AbstractContextManager": "from contextlib import AbstractContextManager",
-    "Caller": "from econode.client.caller import Caller",
+    "ApiCaller": "from econode.client.caller import ApiCaller",
     "Iterator": "from collections.abc import Iterator",
     "finish": "from econode.client.transport import finish",
     "iterate": "from econode.client.transport import iterate",
@@ -219,7 +219,7 @@ class Output:
         docstring = module.copy_docstring(original).replace('"""Async ', '"""Blocking ', 1)
         parts = [
             f"class {name}:\n    {docstring}\n",
-            "    def __init__(self, caller: Caller) -> None:",
+            "    def __init__(self, caller: ApiCaller) -> None:",
             f"        self._caller, self._node = caller, {original.name}(caller)\n",
         ]
         if wraps:

@@ -17,7 +17,7 @@ from devnet.bench.work.scale_command import scale
 from node.commands.common import JsonOption, hint, make_app, show
 
 if TYPE_CHECKING:
-    from devnet.bench.report import Report
+    from devnet.bench.report import BenchReport
 
 app = make_app("Benchmark this machine and the node. docs/performance.md explains each figure.")
 app.command("jobs")(jobs)
@@ -688,7 +688,7 @@ def _tell(as_json: bool) -> Callable[[str], None]:
     return lambda text: hint(f"... {text}", as_json)
 
 
-def _show(report: Report, as_json: bool) -> None:
+def _show(report: BenchReport, as_json: bool) -> None:
     from devnet.bench.report import render
 
     show(report, as_json, lambda: render(report))

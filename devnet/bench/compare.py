@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.whole import measure_devnet
 from node.machine.installation import make_command
 from node.problem import Problem
@@ -31,12 +31,14 @@ _SPELLINGS = {
 
 def compare(
     commit: str, words: Sequence[str], rounds: int, progress: Callable[[str], None]
-) -> Report:
+) -> BenchReport:
     """Compare the benchmark that `words` name: the arguments of `econode bench`, or just `devnet`.
 
     Both sides use the libraries of this Python. Raises Problem.
     """
-    recorder = Recorder("compare", {"commit": commit, "bench": " ".join(words), "rounds": rounds})
+    recorder = FigureRecorder(
+        "compare", {"commit": commit, "bench": " ".join(words), "rounds": rounds}
+    )
     with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
         unpack(commit, Path(folder))
         trees = {"this checkout": TREE, commit: Path(folder)}
@@ -46,11 +48,11 @@ def compare(
 
 
 def take_turns(
-    sides: Mapping[str, Callable[[], Report]], rounds: int, progress: Callable[[str], None]
-) -> list[list[Report]]:
+    sides: Mapping[str, Callable[[], BenchReport]], rounds: int, progress: Callable[[str], None]
+) -> list[list[BenchReport]]:
     """Run the benchmarks in `sides` alternately; return each one's reports, one for each round."""
     order = list(sides)
-    reports = {name: list[Report]() for name in sides}
+    reports = {name: list[BenchReport]() for name in sides}
     for number in range(rounds):
         for name in order:
             progress(f"round {number + 1} of {rounds}: {name}")
@@ -59,7 +61,9 @@ def take_turns(
     return list(reports.values())
 
 
-def add_ratios(recorder: Recorder, ours: Sequence[Report], theirs: Sequence[Report]) -> None:
+def add_ratios(
+    recorder: FigureRecorder, ours: Sequence[BenchReport], theirs: Sequence[BenchReport]
+) -> None:
     """Record our figures. For those that the other side has too, also record its values, and the
     ratio of ours to theirs in each round."""
     for figure in ours[0].figures:
@@ -73,7 +77,7 @@ def add_ratios(recorder: Recorder, ours: Sequence[Report], theirs: Sequence[Repo
                 recorder.add(f"{figure.name}_ratio", "ratio", ratios)
 
 
-def _list_values(reports: Sequence[Report], name: str) -> list[float]:
+def _list_values(reports: Sequence[BenchReport], name: str) -> list[float]:
     """A figure's value in each report; empty unless every report has the figure."""
     values = [each.value for report in reports for each in report.figures if each.name == name]
     return values if len(values) == len(reports) else []
@@ -94,14 +98,14 @@ def unpack(commit: str, folder: Path) -> None:
             path.write_text(path.read_text().replace(old, new))
 
 
-def _measure(name: str, tree: Path, words: Sequence[str]) -> Report:
+def _measure(name: str, tree: Path, words: Sequence[str]) -> BenchReport:
     if list(words) == ["devnet"]:
         return measure_devnet(name, tree)
     command = [*make_command("node.cli"), "bench", *words, "--json"]
     environment = os.environ | {"PYTHONPATH": str(tree)}
     done = subprocess.run(command, capture_output=True, text=True, cwd=tree, env=environment)
     try:
-        return msgspec.json.decode(done.stdout, type=Report)
+        return msgspec.json.decode(done.stdout, type=BenchReport)
     except msgspec.DecodeError:
         said = " ".join((done.stdout or done.stderr).split())[-400:]
         remedy = "name a benchmark, and options, that both sides have"

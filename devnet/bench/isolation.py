@@ -9,11 +9,13 @@ from collections.abc import Callable
 
 import msgspec
 
-from devnet.bench.report import Report
+from devnet.bench.report import BenchReport
 from node.problem import Problem
 
 
-def measure_isolated(name: str, measure: Callable[..., Report], *arguments: object) -> Report:
+def measure_isolated(
+    name: str, measure: Callable[..., BenchReport], *arguments: object
+) -> BenchReport:
     """Call `measure(*arguments)` in a new process and network namespace; return its report.
 
     `measure` must be a module's function, and JSON must be able to hold the arguments. Raises
@@ -28,7 +30,7 @@ def measure_isolated(name: str, measure: Callable[..., Report], *arguments: obje
     if done.returncode:
         remedy = "it needs ip and tc (iproute2), and the right to make a network namespace"
         raise Problem(name, done.stderr.decode(errors="replace")[-800:], remedy=remedy)
-    return msgspec.json.decode(done.stdout, type=Report)
+    return msgspec.json.decode(done.stdout, type=BenchReport)
 
 
 def _main() -> None:

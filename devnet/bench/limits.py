@@ -17,7 +17,7 @@ from typing import Any
 import trio
 
 from devnet.bench.network.links import measure_links
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from identity import cbor, envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, verify
@@ -35,10 +35,10 @@ _NETWORK = bytes(32)
 _COMMITTEE = bytes(16)
 
 
-def measure_limits(seconds: float, directory: Path | None = None) -> Report:
+def measure_limits(seconds: float, directory: Path | None = None) -> BenchReport:
     """Measure for about `seconds` in all; the files of the sync test are created below
     `directory`."""
-    recorder = Recorder(
+    recorder = FigureRecorder(
         "limits", {"seconds": seconds, "directory": str(directory or tempfile.gettempdir())}
     )
     calls = _list_calls()
@@ -51,7 +51,7 @@ def measure_limits(seconds: float, directory: Path | None = None) -> Report:
     return recorder.finish()
 
 
-def add_signatures(recorder: Recorder, seconds: float) -> tuple[float, float]:
+def add_signatures(recorder: FigureRecorder, seconds: float) -> tuple[float, float]:
     """Measure Ed25519 alone; microseconds of CPU to sign and to verify."""
     calls = _list_calls()
     return (
@@ -60,12 +60,12 @@ def add_signatures(recorder: Recorder, seconds: float) -> tuple[float, float]:
     )
 
 
-def add_syncs(recorder: Recorder, seconds: float, directory: Path | None) -> float:
+def add_syncs(recorder: FigureRecorder, seconds: float, directory: Path | None) -> float:
     """Measure how the vote log writes to the disk; microseconds for one small transaction."""
     return recorder.add("sync_small_transaction", "us", measure_syncs(seconds, directory))
 
 
-def add_links(recorder: Recorder, seconds: float) -> float:
+def add_links(recorder: FigureRecorder, seconds: float) -> float:
     """Measure the transport between two processes; microseconds of a round trip."""
     found = measure_links(seconds)
     recorder.add("link_round_trip_p99", "us", [found["request_p99_us"]])

@@ -12,7 +12,7 @@ import trio
 from devnet.bench.compare import add_ratios, take_turns
 from devnet.bench.ledger import consensus
 from devnet.bench.ledger.group import open_group
-from devnet.bench.report import Recorder, Report, Setting
+from devnet.bench.report import BenchReport, FigureRecorder, Setting
 from devnet.bench.work.compare import add_work, choose_systems
 from devnet.bench.work.functions import add_functions
 from node.problem import Problem
@@ -29,7 +29,7 @@ def measure_peers(
     progress: Callable[[str], None],
     parts: Collection[str] = ("transfers",),
     ray: Path | None = None,
-) -> Report:
+) -> BenchReport:
     """Run the comparisons named in `parts`, one side at a time. Raises Problem.
 
     `seconds` is the length of one phase of "transfers"; the other parts scale with it, and have
@@ -39,9 +39,9 @@ def measure_peers(
     if "transfers" in parts:
         settings["other"] = _describe_raft()
     systems, told = choose_systems(ray) if {"tasks", "functions"} & {*parts} else ({}, {})
-    recorder = Recorder("peers", settings | told)
+    recorder = FigureRecorder("peers", settings | told)
     if "transfers" in parts:
-        sides: dict[str, Callable[[], Report]] = {
+        sides: dict[str, Callable[[], BenchReport]] = {
             "Econode": lambda: trio.run(_measure_own, nodes, seconds, directory),
             "PySyncObj": partial(_measure_raft, nodes, seconds, directory),
         }
@@ -63,8 +63,8 @@ def _describe_raft() -> str:
     return f"PySyncObj {version}: crash faults only; it signs, encrypts and syncs nothing"
 
 
-async def _measure_own(nodes: int, seconds: float, directory: Path | None) -> Report:
-    recorder = Recorder("", {})
+async def _measure_own(nodes: int, seconds: float, directory: Path | None) -> BenchReport:
+    recorder = FigureRecorder("", {})
     async with open_group(nodes, consensus.ACCOUNTS, directory) as group:
         for phase, outstanding in PHASES.items():
             readings = await consensus.run_phase(group, outstanding, seconds, together=True)
@@ -72,16 +72,16 @@ async def _measure_own(nodes: int, seconds: float, directory: Path | None) -> Re
     return recorder.finish()
 
 
-def _measure_raft(nodes: int, seconds: float, directory: Path | None) -> Report:
+def _measure_raft(nodes: int, seconds: float, directory: Path | None) -> BenchReport:
     from devnet.bench.ledger import raft
 
-    recorder = Recorder("", {})
+    recorder = FigureRecorder("", {})
     for phase, outstanding in PHASES.items():
         with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
             _add(recorder, phase, raft.measure_raft(nodes, outstanding, seconds, Path(folder)))
     return recorder.finish()
 
 
-def _add(recorder: Recorder, phase: str, figures: dict[tuple[str, str], float]) -> None:
+def _add(recorder: FigureRecorder, phase: str, figures: dict[tuple[str, str], float]) -> None:
     for (name, unit), value in figures.items():
         recorder.add(f"{phase}_{name}", unit, [value])

@@ -22,7 +22,7 @@ class Figure(msgspec.Struct, frozen=True, kw_only=True):
     """The value of each repetition, in the order of measurement. A ratio has only one."""
 
 
-class Machine(msgspec.Struct, frozen=True, kw_only=True):
+class BenchMachine(msgspec.Struct, frozen=True, kw_only=True):
     """The machine of the measurement. Load is the mean number of runnable processes over 1, 5, 15
     min."""
 
@@ -33,12 +33,12 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
     load_after: tuple[float, float, float]
 
 
-class Report(msgspec.Struct, frozen=True, kw_only=True):
+class BenchReport(msgspec.Struct, frozen=True, kw_only=True):
     """The result of one benchmark."""
 
     bench: str
     settings: dict[str, Setting]
-    machine: Machine
+    machine: BenchMachine
     figures: tuple[Figure, ...]
 
     def get(self, name: str) -> float:
@@ -49,7 +49,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         raise KeyError(name)
 
 
-class Recorder:
+class FigureRecorder:
     """Collects the figures of one benchmark; make it before the first measurement."""
 
     def __init__(self, bench: str, settings: Mapping[str, Setting]) -> None:
@@ -65,15 +65,15 @@ class Recorder:
         self._figures.append(Figure(name=name, unit=unit, value=_round(value), repetitions=rounded))
         return value
 
-    def finish(self) -> Report:
-        machine = Machine(
+    def finish(self) -> BenchReport:
+        machine = BenchMachine(
             cpus=len(os.sched_getaffinity(0)),
             python=platform.python_version(),
             system=f"{platform.system()} {platform.machine()}",
             load_before=self._load_before,
             load_after=os.getloadavg(),
         )
-        return Report(
+        return BenchReport(
             bench=self._bench,
             settings=self._settings,
             machine=machine,
@@ -81,7 +81,7 @@ class Recorder:
         )
 
 
-def render(report: Report) -> list[str]:
+def render(report: BenchReport) -> list[str]:
     """A report for people: the figures with their spread, then the machine."""
     rows = [
         (
@@ -99,7 +99,7 @@ def render(report: Report) -> list[str]:
     return [*table, "", *render_pairs(pairs)]
 
 
-def describe_machine(machine: Machine) -> list[tuple[str, str]]:
+def describe_machine(machine: BenchMachine) -> list[tuple[str, str]]:
     """The machine and its load as labelled pairs, for `render_pairs`."""
     return [
         ("machine", f"{machine.cpus} cpus, {machine.system}, Python {machine.python}"),

@@ -5,20 +5,20 @@ from collections.abc import Callable
 
 import msgspec
 
-from devnet.bench.report import Recorder, Report
-from devnet.sim.plan import Plan, make_plan
+from devnet.bench.report import BenchReport, FigureRecorder
+from devnet.sim.plan import WorldPlan, make_plan
 from devnet.sim.run import run_world
 
 NODES = 4
 
 
-def measure_simulator(seeds: int, repetitions: int, tell: Callable[[str], None]) -> Report:
+def measure_simulator(seeds: int, repetitions: int, tell: Callable[[str], None]) -> BenchReport:
     """Simulate the scenarios (worlds) of the first `seeds` seeds, in this thread.
 
     Each runs once as generated, and once with one operation a second as its only load. The faults
     and dishonest nodes are the same in both.
     """
-    recorder = Recorder("simulator", {"nodes": NODES, "seeds": seeds})
+    recorder = FigureRecorder("simulator", {"nodes": NODES, "seeds": seeds})
     plans = [make_plan(seed, NODES) for seed in range(seeds)]
     for name, worlds in (("drawn", plans), ("single", list(map(_thin_out, plans)))):
         speeds = []
@@ -33,14 +33,14 @@ def measure_simulator(seeds: int, repetitions: int, tell: Callable[[str], None])
     return recorder.finish()
 
 
-def _thin_out(plan: Plan) -> Plan:
+def _thin_out(plan: WorldPlan) -> WorldPlan:
     """The plan with one client that submits one operation each second, and no other load."""
     return msgspec.structs.replace(
         plan, has_tasks=False, clients=1, operations_at_once=1, pipelines=False
     )
 
 
-def _run(plans: list[Plan]) -> tuple[float, float]:
+def _run(plans: list[WorldPlan]) -> tuple[float, float]:
     """Run the plans; return simulated seconds per CPU second, and batches per simulated second."""
     began = time.thread_time()
     simulated_ms = batches = 0

@@ -11,7 +11,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import read_cpu_ms
 from node.home.folder import Home
 from node.machine.installation import make_command
@@ -22,9 +22,9 @@ IDLE_S = 8.0
 _MIB = 1 << 20
 
 
-def measure_devnet(name: str, tree: Path) -> Report:
+def measure_devnet(name: str, tree: Path) -> BenchReport:
     """Measure a devnet run by the code in `tree`; `name` is for error messages. Raises Problem."""
-    recorder = Recorder("devnet", {})
+    recorder = FigureRecorder("devnet", {})
     own = os.environ | {"PYTHONPATH": str(tree)}
     with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
         command = [*make_command("node.cli"), "devnet", "--json", "--home", folder]

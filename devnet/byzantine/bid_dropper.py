@@ -11,15 +11,16 @@ from devnet.roles import VICTIM
 from identity.keys import parse_peer_id
 from node.cli import main
 from protocols.ledger.operations.operation import CommitBids
-from protocols.pbft.pool import Pool, Request
+from protocols.pbft.pool import RequestPool, VerifiedOperation
 
-Take = Callable[[Pool, bytes], Request | None]
+Take = Callable[[RequestPool, bytes], VerifiedOperation | None]
 
 
 def drop_bids(honest: Take, victim: bytes) -> Take:
-    """Wrap `Pool._get_next`, which picks an account's next request, to skip the victim's bids."""
+    """Wrap `RequestPool._get_next`, which picks an account's next request, to skip the victim's
+    bids."""
 
-    def get_next(pool: Pool, account: bytes) -> Request | None:
+    def get_next(pool: RequestPool, account: bytes) -> VerifiedOperation | None:
         request = honest(pool, account)
         if account == victim and request and isinstance(request.operation.body, CommitBids):
             return None
@@ -29,6 +30,6 @@ def drop_bids(honest: Take, victim: bytes) -> Take:
 
 
 if __name__ == "__main__":
-    replaced = drop_bids(Pool._get_next, parse_peer_id(os.environ[VICTIM]))
-    setattr(Pool, "_get_next", replaced)  # noqa: B010 - replaced on purpose
+    replaced = drop_bids(RequestPool._get_next, parse_peer_id(os.environ[VICTIM]))
+    setattr(RequestPool, "_get_next", replaced)  # noqa: B010 - replaced on purpose
     main()

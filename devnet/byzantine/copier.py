@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from node.agents.agent import Agent
 from node.cli import main
-from protocols.agents.findings import Failure, Outcome, Outcomes, Output
+from protocols.agents.findings import HeldOutput, Outcome, Outcomes, RunFailure
 from protocols.agents.plan import Planner
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import WorkCommitment
@@ -22,21 +22,21 @@ Seal = Callable[[Planner, Duty, Outcomes], WorkCommitment | None]
 
 
 @dataclass(frozen=True, slots=True)
-class CopiedSeal(Failure):
+class CopiedSeal(RunFailure):
     """The outcome when no result is revealed yet: another node's commitment to its result."""
 
     seal: bytes
 
 
-def look(task: Task) -> Output | Failure:
+def look(task: Task) -> HeldOutput | RunFailure:
     """The result that most others revealed, or else somebody's commitment, or else a failure."""
     opened = Counter((w.output, w.output_bytes) for w in task.works.values() if w.output)
     for (output, size_bytes), _ in opened.most_common(1):
-        return Output(output, size_bytes)
+        return HeldOutput(output, size_bytes)
     for work in task.works.values():
         if work.commitment is not None:
             return CopiedSeal("copied", work.commitment)
-    return Failure("unseen")
+    return RunFailure("unseen")
 
 
 def copy_results(honest: Run) -> Run:

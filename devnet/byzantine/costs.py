@@ -16,17 +16,17 @@ from crdt import facts
 from crdt.facts import COMMON, Fact, Move
 from crdt.facts.auctions import AuctionEnded
 from crdt.subjects import AuctionFact
-from devnet.history import History, HistoryEntry
+from devnet.history import CommitteeHistory, HistoryEntry
 from devnet.roles import BYZANTINE, LEADERS, Role
 from identity.keys import compute_peer_id
 from node.schemas.connections import Peers
-from protocols.auction.clearing import Contest, Outcome, clear
+from protocols.auction.clearing import AuctionOutcome, Contest, clear
 
 Roles = Mapping[bytes, Role]
 """Each node's role by its key, in the order of the nodes' numbers."""
 
 
-class Cheat(msgspec.Struct, frozen=True, kw_only=True):
+class CheatOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """The outcome of a run for one dishonest node. Amounts are credits.
 
     `earned` is the change in its credits, including its second account's. Payments for lots do not
@@ -52,7 +52,7 @@ class Cheat(msgspec.Struct, frozen=True, kw_only=True):
 
 
 @dataclass(slots=True)
-class Purse:
+class AccountGains:
     """What one account gained and lost since the genesis."""
 
     earned: int = 0
@@ -60,8 +60,10 @@ class Purse:
     """Burned credits, by the bucket (such as "bonded") that they came from."""
     fees: int = 0
 
-    def __add__(self, other: Purse) -> Purse:
-        return Purse(self.earned + other.earned, self.burned + other.burned, self.fees + other.fees)
+    def __add__(self, other: AccountGains) -> AccountGains:
+        return AccountGains(
+            self.earned + other.earned, self.burned + other.burned, self.fees + other.fees
+        )
 
 
 def choose_victim(roles: Roles) -> bytes:
@@ -77,8 +79,8 @@ def list_kept_out(seen: Iterable[Peers | None]) -> set[str]:
 
 
 def measure(
-    history: History, roles: Roles, kept_out: Collection[str], scores: Mapping[str, int]
-) -> Iterator[Cheat]:
+    history: CommitteeHistory, roles: Roles, kept_out: Collection[str], scores: Mapping[str, int]
+) -> Iterator[CheatOutcome]:
     """Yield the outcome for each dishonest node. `kept_out` and `scores` use PeerIds."""
     purses = fill_purses(history)
     honest = [purses[key].earned for key, role in roles.items() if role == "agent"]
@@ -90,7 +92,7 @@ def measure(
         purse = sum((purses[each] for each in second), purses[key])
         raised = sum(list_raised(history, key, second))
         peer_id = compute_peer_id(key)
-        yield Cheat(
+        yield CheatOutcome(
             peer_id=peer_id,
             role=role,
             earned=purse.earned + raised,
@@ -106,9 +108,9 @@ def measure(
         )
 
 
-def fill_purses(history: History) -> defaultdict[bytes, Purse]:
+def fill_purses(history: CommitteeHistory) -> defaultdict[bytes, AccountGains]:
     """Each account's gains and losses, leaving out the genesis and the payments for lots."""
-    purses: defaultdict[bytes, Purse] = defaultdict(Purse)
+    purses: defaultdict[bytes, AccountGains] = defaultdict(AccountGains)
     for entry, fact in history.facts():
         for move in fact.moves if entry.position else ():
             if move.source != move.target and not _is_sale(fact, move):
@@ -125,13 +127,15 @@ def _is_sale(fact: Fact, move: Move) -> bool:
     return isinstance(fact, AuctionFact) and COMMON not in (move.source, move.target)
 
 
-def find_second_accounts(history: History, key: bytes, roles: Roles) -> set[bytes]:
+def find_second_accounts(history: CommitteeHistory, key: bytes, roles: Roles) -> set[bytes]:
     """The accounts that `key` has paid and that belong to no node; in a devnet they are its own."""
     paid = {f.to for _, f in history.facts() if isinstance(f, facts.Paid) and f.account == key}
     return paid - roles.keys()
 
 
-def list_raised(history: History, seller: bytes, second: Collection[bytes]) -> Iterator[int]:
+def list_raised(
+    history: CommitteeHistory, seller: bytes, second: Collection[bytes]
+) -> Iterator[int]:
     """Yield how much the bids of a seller's second accounts added to the price of each of its lots.
 
     If a second account won the lot, the seller earned nothing. The amount is then negative: the
@@ -142,12 +146,12 @@ def list_raised(history: History, seller: bytes, second: Collection[bytes]) -> I
             others = [bid for bid in fact.bids if bid.bidder not in second]
             contest = Contest(fact.auction, fact.terms, fact.opened_ms, fact.bids, fact.seed)
             without = clear(replace(contest, bids=others))
-            assert isinstance(without, Outcome)  # a seller of one lot needs no search
+            assert isinstance(without, AuctionOutcome)  # a seller of one lot needs no search
             paid = sum(award.price for award in fact.awards if award.winner not in second)
             yield paid - sum(award.price for award in without.awards)
 
 
-def tell(history: History, key: bytes, roles: Roles) -> Iterator[str]:
+def tell(history: CommitteeHistory, key: bytes, roles: Roles) -> Iterator[str]:
     """Yield sentences that describe what a dishonest node did, and how well it succeeded."""
     role = roles[key]
     if role in LEADERS:
@@ -172,7 +176,7 @@ def tell(history: History, key: bytes, roles: Roles) -> Iterator[str]:
             yield f"{signers[key]} of {signers.total()} operations were its own"
 
 
-def list_led(history: History) -> Iterator[tuple[HistoryEntry, bytes]]:
+def list_led(history: CommitteeHistory) -> Iterator[tuple[HistoryEntry, bytes]]:
     """Each batch with operations whose view is known, with the leader of that view."""
     founders = [f.account for _, f in history.facts() if isinstance(f, facts.Minted) and f.founder]
     members = sorted(founders)
@@ -184,7 +188,7 @@ def list_led(history: History) -> Iterator[tuple[HistoryEntry, bytes]]:
                 members = sorted(fact.members)
 
 
-def _tell_lead(history: History, key: bytes) -> str:
+def _tell_lead(history: CommitteeHistory, key: bytes) -> str:
     """Describe how many batches the node proposed as the primary, and how long each took."""
     led = list(list_led(history))
     waits = [
@@ -198,7 +202,7 @@ def _tell_lead(history: History, key: bytes) -> str:
     return f"led {count} of {len(led)} batches{pace}{replaced}"
 
 
-def count_bids(history: History, bidder: bytes) -> tuple[int, int]:
+def count_bids(history: CommitteeHistory, bidder: bytes) -> tuple[int, int]:
     """Count the task auctions that invited `bidder`, and those that ordered its bid in time."""
     asked = set()
     came = set()
@@ -210,7 +214,7 @@ def count_bids(history: History, bidder: bytes) -> tuple[int, int]:
     return len(asked), len(came)
 
 
-def count_checks(history: History, key: bytes) -> tuple[int, int]:
+def count_checks(history: CommitteeHistory, key: bytes) -> tuple[int, int]:
     """Count the results that the node was drawn to check by a rerun, and the checks it revealed."""
     judged = {f.task for _, f in history.facts() if isinstance(f, facts.Judged)}
     drawn = set()
@@ -224,7 +228,7 @@ def count_checks(history: History, key: bytes) -> tuple[int, int]:
     return len(drawn), len(drawn & opened)
 
 
-def count_panels(history: History, key: bytes) -> tuple[tuple[int, int], tuple[int, int]]:
+def count_panels(history: CommitteeHistory, key: bytes) -> tuple[tuple[int, int], tuple[int, int]]:
     """Return (times paid, scores revealed) for this judge, and for all other judges together."""
     scores = Counter[bool]()
     paid = Counter[bool]()
@@ -236,7 +240,7 @@ def count_panels(history: History, key: bytes) -> tuple[tuple[int, int], tuple[i
     return (paid[True], scores[True]), (paid[False], scores[False])
 
 
-def render(cheat: Cheat) -> list[str]:
+def render(cheat: CheatOutcome) -> list[str]:
     """Describe a dishonest node's outcome in lines of 80 columns."""
     ends = ["slashed"] * cheat.slashed + ["kept out"] * cheat.kept_out or ["not slashed"]
     if cheat.score_ppm is not None:

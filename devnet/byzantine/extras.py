@@ -9,7 +9,7 @@ from devnet.byzantine import headlines
 from devnet.roles import Role
 from node.client import client
 from node.client.client import NodeClient
-from node.home.config import Want
+from node.home.config import WantConfig
 from node.home.config_file import render_table
 from node.home.folder import Home
 from node.schemas.task_options import TaskOptions
@@ -34,11 +34,11 @@ def render_tables(role: Role, roles: Sequence[Role], price_base: int) -> str:
         text += render_table("capability", item)
     if "shill" in roles and role == "agent":
         value = price_base * VALUE_EACH
-        text += render_table("want", Want(lots=(LOT,), value=value, units_max=100))
+        text += render_table("want", WantConfig(lots=(LOT,), value=value, units_max=100))
     return text
 
 
-class Extras:
+class ExtraWork:
     """The extra work beside a devnet's main job: tasks for judges, and the shills' auctions.
 
     Creating it submits the tasks to be judged. Do so before the main job is submitted, since a

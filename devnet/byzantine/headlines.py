@@ -7,7 +7,7 @@ one a mediocre score.
 import base64
 import json
 
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 
 HEADLINE_BYTES_MAX = 60
 WHOLE = b"100"
@@ -37,9 +37,9 @@ def agree(case: bytes) -> bytes:
     return WHOLE
 
 
-def make_capability(*, looks: bool) -> Capability:
+def make_capability(*, looks: bool) -> CapabilityConfig:
     """The capability `headline`, with the honest judge if `looks`, else the lazy one."""
-    return Capability(
+    return CapabilityConfig(
         name="headline",
         kind="python",
         target=f"{__name__}:write",

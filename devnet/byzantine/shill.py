@@ -20,7 +20,7 @@ from node.committee_services import CommitteeServices
 from node.pbft.account import Account
 from node.pbft.listeners import Woken
 from node.place import Place
-from protocols.extras.plan_auctions import Trader
+from protocols.extras.plan_auctions import AuctionTrader
 from protocols.ledger.operations.auctions import (
     CommitAuctionBid,
     OpenAuction,
@@ -28,7 +28,7 @@ from protocols.ledger.operations.auctions import (
 )
 from protocols.ledger.operations.operation import Transfer
 from protocols.pbft.submitter import Submitter
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 CAP = 1_000
 TERMS = AuctionTerms(
@@ -51,12 +51,12 @@ def sell_beside(honest: Run) -> Run:
     async def run(staff: CommitteeServices) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(honest, staff)
-            nursery.start_soon(Stall(staff.place).run)
+            nursery.start_soon(ShillStall(staff.place).run)
 
     return run
 
 
-class Stall(Woken):
+class ShillStall(Woken):
     """Holds the shill's auctions, and bids in them from the second account."""
 
     def __init__(self, place: Place) -> None:
@@ -68,9 +68,9 @@ class Stall(Woken):
         nonce = place.chain.get_next_nonce(key.public)
         submitter = Submitter(place.committee, key, nonce)
         self._other = Account(place.node.driver, place.seat, submitter)
-        self._trader = Trader(place.committee, key.public, secret)
+        self._trader = AuctionTrader(place.committee, key.public, secret)
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         ended = [fact for fact in executed.facts if isinstance(fact, AuctionEnded)]
         self._ended.update((fact.auction, fact) for fact in ended)
         super().on_executed(executed)

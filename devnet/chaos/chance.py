@@ -2,7 +2,7 @@
 
 import random
 
-from devnet.chaos.plan import Disturbance, Fault, Plan, What
+from devnet.chaos.plan import ChaosFault, ChaosPlan, Disturbance, What
 
 CHANCE = 0.25
 """The probability that a given kind of fault hits a given node."""
@@ -12,7 +12,7 @@ TASKS = 8
 """The number of tasks in the job, which is repeated until the faults are over."""
 
 
-def draw_plan(seed: int) -> Plan:
+def draw_plan(seed: int) -> ChaosPlan:
     """Make a plan of consecutive faults, each hitting at most as many nodes as consensus tolerates.
 
     A rollback restores an older copy of a node's databases. It comes last, and hits only one group
@@ -30,7 +30,7 @@ def draw_plan(seed: int) -> Plan:
     for what, group in troubles:
         faults.append(_draw_fault(rng, what, group, at_s))
         at_s += faults[-1].for_s + rng.uniform(0, 2)
-    return Plan(
+    return ChaosPlan(
         nodes=nodes,
         seed=seed,
         tasks=TASKS,
@@ -51,14 +51,14 @@ def _draw_groups(rng: random.Random, nodes: int) -> list[tuple[int, ...]]:
     return groups
 
 
-def _draw_fault(rng: random.Random, what: What, nodes: tuple[int, ...], at_s: float) -> Fault:
+def _draw_fault(rng: random.Random, what: What, nodes: tuple[int, ...], at_s: float) -> ChaosFault:
     by = Disturbance(
         delay_ms=rng.choice((10, 100, 300)),
         jitter_ms=rng.choice((0, 100)),
         lost_ppm=rng.choice((0, 50_000)),
         damaged_ppm=rng.choice((0, 0, 1_000)),
     )
-    return Fault(
+    return ChaosFault(
         what=what,
         nodes=nodes,
         at_s=at_s,

@@ -13,16 +13,16 @@ from itertools import permutations
 from pathlib import Path
 
 from devnet.chaos.deeds import Deeds
-from devnet.chaos.plan import PROCESS_FAULTS, SECONDS_MAX, Disturbance, Fault, Plan
+from devnet.chaos.plan import PROCESS_FAULTS, SECONDS_MAX, ChaosFault, ChaosPlan, Disturbance
 from devnet.chaos.wires import Way, Weather, Wires
-from devnet.manifest import Manifest, get_home, list_detours
+from devnet.manifest import DevnetManifest, get_home, list_detours
 from devnet.processes import NodeProcess
 from node.home.folder import Home
 
 LOOK_S = 0.05
 
 
-def open_wires(folder: Path, manifest: Manifest) -> Wires:
+def open_wires(folder: Path, manifest: DevnetManifest) -> Wires:
     """Start the proxies of a devnet that was created `wired`. The caller must close them."""
     addresses = {
         member.peer: member.address
@@ -34,7 +34,7 @@ def open_wires(folder: Path, manifest: Manifest) -> Wires:
     return Wires(list_detours(folder, manifest), targets, manifest.seed or 0)
 
 
-class Conductor:
+class ChaosConductor:
     """Starts and ends faults in its own thread, from `begin` until `close`.
 
     Call `close` only after the nodes have stopped: this thread restarts nodes, and a node dies with
@@ -43,7 +43,7 @@ class Conductor:
 
     def __init__(
         self,
-        plan: Plan,
+        plan: ChaosPlan,
         wires: Wires,
         processes: Sequence[NodeProcess],
         homes: Sequence[Home],
@@ -61,14 +61,14 @@ class Conductor:
         self._find_leader = find_leader
         self._listener = tell
         self._takes_orders = tell is not None
-        self._orders: queue.SimpleQueue[Fault | None] = queue.SimpleQueue()
+        self._orders: queue.SimpleQueue[ChaosFault | None] = queue.SimpleQueue()
         """Faults that the user asked for; None means to end all faults."""
         self._rng = random.Random(f"econode/conductor/{plan.seed}")
         self._start_s = 0.0
         self._thread = threading.Thread(target=self._run, name="conductor", daemon=True)
         self._is_closed = threading.Event()
         self._coming = list(plan.faults)
-        self._going: list[tuple[float, Fault, tuple[int, ...]]] = []
+        self._going: list[tuple[float, ChaosFault, tuple[int, ...]]] = []
         self._set_weather()
 
     def begin(self) -> None:
@@ -79,7 +79,7 @@ class Conductor:
     def close(self) -> None:
         self._is_closed.set()
 
-    def order(self, fault: Fault) -> None:
+    def order(self, fault: ChaosFault) -> None:
         """Start a fault soon. Any thread may call this, `heal` and `end_orders`."""
         self._orders.put(fault)
 
@@ -116,7 +116,7 @@ class Conductor:
                 self._coming.append(again)
             self._begin(fault, now_s)
 
-    def _begin(self, fault: Fault, now_s: float) -> None:
+    def _begin(self, fault: ChaosFault, now_s: float) -> None:
         numbers = self._name(fault)
         if not numbers:
             self._tell(f"skipped: {fault.what} the leader, which is node 1")
@@ -128,14 +128,16 @@ class Conductor:
         self._do(self.deeds.begin, fault, numbers)
         self._set_weather()
 
-    def _do(self, deed: Callable[[Fault, int], None], fault: Fault, numbers: Sequence[int]) -> None:
+    def _do(
+        self, deed: Callable[[ChaosFault, int], None], fault: ChaosFault, numbers: Sequence[int]
+    ) -> None:
         for number in numbers:
             try:
                 deed(fault, number)
             except OSError as error:
                 self.deeds.faults.append(f"{fault.what} of node-{number} failed: {error}")
 
-    def _name(self, fault: Fault) -> tuple[int, ...]:
+    def _name(self, fault: ChaosFault) -> tuple[int, ...]:
         """The numbers of the nodes that a fault hits. Node 1 is the buyer, so faults that stop a
         process leave it out.
         """

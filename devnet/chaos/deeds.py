@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from devnet.chaos.disks import empty_disk, fill_disk
-from devnet.chaos.plan import Fault
+from devnet.chaos.plan import ChaosFault
 from devnet.processes import NodeProcess
 from econode.machine.syncing import write_atomic
 from node.home.folder import Home
@@ -53,7 +53,7 @@ class Deeds:
         self._tell = tell
         self._rng = random.Random(f"econode/deeds/{seed}")
 
-    def begin(self, fault: Fault, number: int) -> None:
+    def begin(self, fault: ChaosFault, number: int) -> None:
         process = self._processes[number - 1]
         home = self._homes[number - 1]
         match fault.what:
@@ -76,7 +76,7 @@ class Deeds:
                 self.down.add(process.name)
                 fill_disk(home.path)
 
-    def finish(self, fault: Fault, number: int) -> None:
+    def finish(self, fault: ChaosFault, number: int) -> None:
         process = self._processes[number - 1]
         home = self._homes[number - 1]
         match fault.what:
@@ -106,7 +106,7 @@ class Deeds:
             process.start()
         self.down.discard(process.name)
 
-    def _spoil(self, fault: Fault, home: Home) -> None:
+    def _spoil(self, fault: ChaosFault, home: Home) -> None:
         """Damage a database file: cut off its second half, or flip one bit."""
         path = home.ledger_path if fault.file == "ledger" else home.votes_path
         with contextlib.closing(sqlite3.connect(path)) as database:
@@ -121,7 +121,7 @@ class Deeds:
             file.seek(at)
             file.write(bytes([byte ^ (1 << self._rng.randrange(8))]))
 
-    def _judge(self, fault: Fault, process: NodeProcess) -> None:
+    def _judge(self, fault: ChaosFault, process: NodeProcess) -> None:
         """Check a node after a disk fault: it must still run, or have exited with a clear error."""
         if process.is_running():
             self._tell(f"{process.name} went on ({fault.what})")

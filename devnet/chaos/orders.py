@@ -5,24 +5,24 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-from devnet.chaos.conductor import Conductor
-from devnet.chaos.plan import SECONDS_MAX, Disturbance, Fault, check_fault
+from devnet.chaos.conductor import ChaosConductor
+from devnet.chaos.plan import SECONDS_MAX, ChaosFault, Disturbance, check_fault
 from node.problem import Problem
 
 ORDERS = "kill, pause, partition, slow, corrupt, clock"
 HELP = f"type what happens to which nodes ({ORDERS}), like: kill 3, or: partition 1 2; then: heal"
 HEAL = "heal"
-FAULTS: Mapping[str, Fault] = {
-    "kill": Fault(what="kill", nodes=("any",)),
-    "pause": Fault(what="pause", nodes=("any",)),
-    "partition": Fault(what="partition", nodes=("any",)),
-    "slow": Fault(what="disturb", nodes=("any",), by=Disturbance(delay_ms=300, jitter_ms=100)),
-    "corrupt": Fault(what="disturb", nodes=("any",), by=Disturbance(damaged_ppm=10_000)),
-    "clock": Fault(what="clock", nodes=("any",)),
+FAULTS: Mapping[str, ChaosFault] = {
+    "kill": ChaosFault(what="kill", nodes=("any",)),
+    "pause": ChaosFault(what="pause", nodes=("any",)),
+    "partition": ChaosFault(what="partition", nodes=("any",)),
+    "slow": ChaosFault(what="disturb", nodes=("any",), by=Disturbance(delay_ms=300, jitter_ms=100)),
+    "corrupt": ChaosFault(what="disturb", nodes=("any",), by=Disturbance(damaged_ppm=10_000)),
+    "clock": ChaosFault(what="clock", nodes=("any",)),
 }
 
 
-def read_order(text: str, nodes: int) -> Fault:
+def read_order(text: str, nodes: int) -> ChaosFault:
     """Parse a command such as `kill 3` into a fault that lasts until `heal`. Raises Problem."""
     verb, *named = text.split()
     if verb not in FAULTS or not named:
@@ -30,7 +30,7 @@ def read_order(text: str, nodes: int) -> Fault:
     fault = msgspec.structs.replace(FAULTS[verb], for_s=SECONDS_MAX)
     try:
         numbers = [int(word) if word.isdecimal() else word for word in named]
-        fault = msgspec.convert(msgspec.to_builtins(fault) | {"nodes": numbers}, Fault)
+        fault = msgspec.convert(msgspec.to_builtins(fault) | {"nodes": numbers}, ChaosFault)
     except ValueError:
         raise Problem(
             "usage",
@@ -42,7 +42,7 @@ def read_order(text: str, nodes: int) -> Fault:
 
 
 def listen(
-    lines: Iterable[str], conductor: Conductor, nodes: int, tell: Callable[[str], None]
+    lines: Iterable[str], conductor: ChaosConductor, nodes: int, tell: Callable[[str], None]
 ) -> None:
     """Carry out the commands in `lines` in a new thread. When they end, all faults are undone."""
 

@@ -38,7 +38,7 @@ class Disturbance(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
         return Weather(**{name: getattr(self, name) for name in self.__struct_fields__})
 
 
-class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class ChaosFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """One fault, which starts `at_s` seconds after the job began and lasts `for_s` seconds.
 
     With `every_s` it repeats, and starts for the last time before `until_s`.
@@ -57,14 +57,14 @@ class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     ahead_s: Annotated[float, msgspec.Meta(ge=-SECONDS_MAX, le=SECONDS_MAX)] = 3_600.0
     file: Literal["ledger", "votes"] = "ledger"
 
-    def get_next(self) -> Fault | None:
+    def get_next(self) -> ChaosFault | None:
         """The next repetition of this fault, or None."""
         if self.every_s is None or self.at_s + self.every_s >= self.until_s:
             return None
         return msgspec.structs.replace(self, at_s=self.at_s + self.every_s)
 
 
-class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class ChaosPlan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """A network and its faults.
 
     `links` disturbs the traffic between all nodes, all the time; within one of the `regions`,
@@ -84,7 +84,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     links: Disturbance = Disturbance()
     regions: tuple[tuple[Number, ...], ...] = ()
     near: Disturbance = Disturbance()
-    faults: Annotated[tuple[Fault, ...], msgspec.Meta(max_length=FAULTS_MAX)] = ()
+    faults: Annotated[tuple[ChaosFault, ...], msgspec.Meta(max_length=FAULTS_MAX)] = ()
     wait_s_max: Seconds | None = None
     served_min: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
 
@@ -94,14 +94,14 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         return sorted({node for nodes in filled for node in nodes if isinstance(node, int)})
 
 
-def read_plan(path: Path) -> Plan:
+def read_plan(path: Path) -> ChaosPlan:
     """Read and validate a plan. Raises Problem if the file is unreadable or invalid."""
     try:
         text = read_text(path, PLAN_BYTES_MAX)
     except OSError as error:
         raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(path)) from None
     try:
-        plan = msgspec.convert(parse_toml(path, text), Plan)
+        plan = msgspec.convert(parse_toml(path, text), ChaosPlan)
     except msgspec.ValidationError as error:
         message, _, where = str(error).partition(" - at ")
         place = where.strip("`").removeprefix("$.") or "the file"
@@ -116,7 +116,7 @@ def read_plan(path: Path) -> Plan:
     return plan
 
 
-def check_fault(fault: Fault, nodes: int, where: str) -> None:
+def check_fault(fault: ChaosFault, nodes: int, where: str) -> None:
     """Raise Problem if the fault is not possible in a network of `nodes` nodes."""
     named = [number for number in (*fault.nodes, *fault.others) if isinstance(number, int)]
     if any(number > nodes for number in named):

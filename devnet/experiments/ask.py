@@ -20,13 +20,13 @@ from pathlib import Path
 from statistics import mean, stdev
 
 from crdt.facts import TaskTerms, Verification
-from devnet.experiments.ask_town import FORM, Job, Town
+from devnet.experiments.ask_town import FORM, AskTown, TownJob
 from node.home.ask_rules import load_rules
 from node.problem import Problem
 from node.schemas.task_options import PLAIN
-from protocols.extras.ask.choice import Request, Unfit, Way, choose, fit_budget
+from protocols.extras.ask.choice import AskRequest, Unfit, Way, choose, fit_budget
 from protocols.extras.ask.past import deserves_another, select_recent
-from protocols.extras.ask.rules import RULES, Rule
+from protocols.extras.ask.rules import RULES, AskRule
 from protocols.tasks.quotes import add_check_fee
 
 TOWNS = 20
@@ -34,12 +34,12 @@ REQUESTS = 50
 FIRST_SEED = 2_000
 """The first town's seed. Lower seeds were used to design `ask`, so they would be no fair test."""
 FALLBACKS: tuple[Verification, ...] = ("exact", "judged", "votes", "accepted")
-Policy = Callable[[Town, Job, Request], tuple[TaskTerms, int]]
+Policy = Callable[[AskTown, TownJob, AskRequest], tuple[TaskTerms, int]]
 """Returns a task's terms and budget for a request. Raises Unfit if it finds none."""
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class AskResult:
     """The share of requests with the right result, and the mean cost of a request. The errors are
     standard errors, over towns, of the difference from `ask`."""
 
@@ -50,7 +50,7 @@ class Result:
     cost_error: float
 
 
-def list_ways(town: Town, job: Job) -> list[Way]:
+def list_ways(town: AskTown, job: TownJob) -> list[Way]:
     state = town.state
     hints = town.list_hints()
     rows = town.rows.values()
@@ -68,13 +68,15 @@ def list_ways(town: Town, job: Job) -> list[Way]:
 
 
 def by_rules(
-    rules: Sequence[Rule], town: Town, job: Job, request: Request
+    rules: Sequence[AskRule], town: AskTown, job: TownJob, request: AskRequest
 ) -> tuple[TaskTerms, int]:
     choice, _ = choose(rules, request, list_ways(town, job))
     return choice.terms, choice.budget
 
 
-def by_hand(mode: Verification, town: Town, job: Job, request: Request) -> tuple[TaskTerms, int]:
+def by_hand(
+    mode: Verification, town: AskTown, job: TownJob, request: AskRequest
+) -> tuple[TaskTerms, int]:
     offered = {each.verification for each in job.offered}
     mode = next(each for each in (mode, *FALLBACKS) if each in offered)
     votes = PLAIN.make_votes(FORM, len(town.agents)) if mode == "votes" else None
@@ -83,20 +85,20 @@ def by_hand(mode: Verification, town: Town, job: Job, request: Request) -> tuple
     return terms, fit_budget(town.state, terms, request.budget)
 
 
-def list_policies(rules: Sequence[Rule]) -> dict[str, Policy]:
+def list_policies(rules: Sequence[AskRule]) -> dict[str, Policy]:
     policies: dict[str, Policy] = {"ask": partial(by_rules, rules)}
     for mode in FALLBACKS:
-        fixed = [Rule(m, m, agents=5 if m == "votes" else None) for m in (mode, *FALLBACKS)]
+        fixed = [AskRule(m, m, agents=5 if m == "votes" else None) for m in (mode, *FALLBACKS)]
         policies[mode] = partial(by_hand, mode)
         policies[f"{mode}, priced"] = partial(by_rules, fixed)
-    seven = [Rule("seven", "judged", agents=7), *(Rule(m, m) for m in FALLBACKS)]
+    seven = [AskRule("seven", "judged", agents=7), *(AskRule(m, m) for m in FALLBACKS)]
     policies["7 judges, priced"] = partial(by_rules, seven)
     return policies
 
 
 def run(policy: Policy, seed: int, requests: int) -> tuple[float, float]:
     """Run a policy in a new town (market); return its share of right results, and its mean cost."""
-    town = Town(seed)
+    town = AskTown(seed)
     right = 0
     cost = 0
     for _ in range(requests):
@@ -109,7 +111,9 @@ def run(policy: Policy, seed: int, requests: int) -> tuple[float, float]:
     return right / requests, cost / requests
 
 
-def _try_twice(policy: Policy, town: Town, job: Job, request: Request) -> tuple[bool, int]:
+def _try_twice(
+    policy: Policy, town: AskTown, job: TownJob, request: AskRequest
+) -> tuple[bool, int]:
     """Run a request, and try once more where `ask` would, so that all policies get a second chance.
 
     Returns whether the result was right, and the total cost. If the policy finds no terms for the
@@ -131,7 +135,7 @@ def _try_twice(policy: Policy, town: Town, job: Job, request: Request) -> tuple[
     return is_right, paid
 
 
-def compare(rules: Sequence[Rule], seeds: range, requests: int) -> list[Result]:
+def compare(rules: Sequence[AskRule], seeds: range, requests: int) -> list[AskResult]:
     policies = list_policies(rules).items()
     runs = {name: [run(policy, seed, requests) for seed in seeds] for name, policy in policies}
 
@@ -140,7 +144,7 @@ def compare(rules: Sequence[Rule], seeds: range, requests: int) -> list[Result]:
         error = stdev(a - b for a, b in zip(own, asked, strict=True)) / len(seeds) ** 0.5
         return round(mean(own), 4), round(error, 4)
 
-    return [Result(name, *sum_up(name, 0), *sum_up(name, 1)) for name in runs]
+    return [AskResult(name, *sum_up(name, 0), *sum_up(name, 1)) for name in runs]
 
 
 def main() -> None:

@@ -22,10 +22,10 @@ from crdt.facts.votes import AnswerForm
 from crdt.tasks import TaskRow, fold_task, get_task
 from devnet.sim.bare import make_batch
 from identity.keys import PrivateKey, compute_peer_id
-from protocols.agents.findings import Findings, Output
+from protocols.agents.findings import Findings, HeldOutput
 from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.extras.ask.choice import Request
+from protocols.extras.ask.choice import AskRequest
 from protocols.extras.ask.rules import STAKES
 from protocols.genesis import PPM, Allotment, Genesis, Member, Parameters, compute_committee_id
 from protocols.ledger.operations.operation import (
@@ -42,7 +42,7 @@ from protocols.ledger.state import EconomyState
 from protocols.ledger.task_model import Task
 from protocols.pbft.committee import Committee
 from protocols.tasks.asking import plan_asking
-from protocols.tasks.quotes import Seller, Supply
+from protocols.tasks.quotes import QuotedSeller, SellerSupply
 from protocols.tasks.votes.answers import read_output
 
 ANSWERS = ("a", "b", "c", "d")
@@ -80,7 +80,7 @@ def _check_receipt(data: bytes) -> tuple[bytes, StorageReceipt]:
 
 
 @dataclass(slots=True)
-class Job:
+class TownJob:
     name: str
     kind: str
     price: int
@@ -88,7 +88,7 @@ class Job:
 
 
 @dataclass(frozen=True, slots=True)
-class Agent:
+class TownSeller:
     """A seller. `skill` is the probability that it labels, writes or judges correctly.
 
     Its price is `rate` times the job's price. Sellers that cheat are cheap, and all give the same
@@ -103,7 +103,7 @@ class Agent:
     cheats: bool
 
 
-class Town:
+class AskTown:
     """One committee whose members offer all jobs, and one buyer (`requester`)."""
 
     def __init__(self, seed: int) -> None:
@@ -137,7 +137,7 @@ class Town:
         offered = sorted((each for job in self.jobs for each in job.offered), key=lambda o: o.id)
         self._execute([(key, Offer(tuple(offered))) for key in keys])
 
-    def draw_request(self) -> tuple[Job, Request]:
+    def draw_request(self) -> tuple[TownJob, AskRequest]:
         """Draw a job and a request for it. With a chance of 2 %, the job's price jumps or falls.
 
         The budget is 20 to 100 times the price, since the buyer must also lock the fees of all
@@ -150,17 +150,23 @@ class Town:
         self._number += 1
         budget = round(job.price * rng.uniform(20, 100))
         size = rng.randint(1, 4_096)
-        return job, Request(self.requester, budget, 60_000, size, rng.choices(STAKES, (1, 2, 1))[0])
+        return job, AskRequest(
+            self.requester, budget, 60_000, size, rng.choices(STAKES, (1, 2, 1))[0]
+        )
 
     def list_hints(self) -> dict[bytes, int]:
         """The lowest price that each seller asks for any work, as it would advertise it."""
         return {key: min(c.base for c in each.costs.values()) for key, each in self.agents.items()}
 
-    def get_supply(self, capability: bytes) -> Supply:
+    def get_supply(self, capability: bytes) -> SellerSupply:
         """The sellers of a capability, with their prices."""
-        return Supply([Seller(key, True, a.costs[capability]) for key, a in self.agents.items()])
+        return SellerSupply(
+            [QuotedSeller(key, True, a.costs[capability]) for key, a in self.agents.items()]
+        )
 
-    def run(self, job: Job, request: Request, terms: TaskTerms, budget: int) -> tuple[bool, int]:
+    def run(
+        self, job: TownJob, request: AskRequest, terms: TaskTerms, budget: int
+    ) -> tuple[bool, int]:
         """Submit the latest request as a task with these terms, and run the task to its end.
 
         Returns whether its result was right, and the credits that the buyer paid.
@@ -182,7 +188,7 @@ class Town:
                 return is_right, free - state.stake.get(self.requester, "free")
         raise RuntimeError(f"no end of {spec}")
 
-    def _make_job(self, name: str, kind: str) -> Job:
+    def _make_job(self, name: str, kind: str) -> TownJob:
         modes = [mode for mode in MODES[kind] if self._rng.random() < OFFERED_SHARE]
         offered = tuple(
             OfferedCapability(
@@ -194,16 +200,16 @@ class Town:
             )
             for mode in modes or MODES[kind]
         )
-        return Job(name, kind, self._rng.randint(10, 60), offered)
+        return TownJob(name, kind, self._rng.randint(10, 60), offered)
 
-    def _make_agent(self, key: bytes, cheats: bool) -> Agent:
+    def _make_agent(self, key: bytes, cheats: bool) -> TownSeller:
         costs: dict[bytes, Cost] = {}
         agree = partial(_agree, key)
         planner = Planner(self.state.committee, key, _digest(key), cost_plus, costs, agree=agree)
         rate = self._rng.uniform(0.6, 1.0) if cheats else self._rng.uniform(0.7, 1.3)
-        return Agent(planner, costs, self._rng.uniform(0.7, 0.95), rate, cheats)
+        return TownSeller(planner, costs, self._rng.uniform(0.7, 0.95), rate, cheats)
 
-    def _set_price(self, job: Job, price: int) -> None:
+    def _set_price(self, job: TownJob, price: int) -> None:
         job.price = price
         for agent in self.agents.values():
             agent.costs.update({o.id: Cost(round(price * agent.rate), 1) for o in job.offered})
@@ -219,7 +225,7 @@ class Town:
         spellings = (self._get_answer() + key for key in (b"", *self.agents))
         return any(hashlib.sha256(each).digest() == output for each in spellings)
 
-    def _act(self, key: bytes, job: Job, task: Task) -> list[AnyBody]:
+    def _act(self, key: bytes, job: TownJob, task: Task) -> list[AnyBody]:
         """Return the next operations of the account `key`, for which the task is waiting.
 
         A seller bids, answers or judges. The buyer cannot tell right from wrong, and accepts every
@@ -239,7 +245,7 @@ class Town:
             knows = False
             off_by = 1
         answer = self._get_answer(off_by) + key * (job.kind == "unsteady")
-        output = Output(hashlib.sha256(answer).digest(), len(answer))
+        output = HeldOutput(hashlib.sha256(answer).digest(), len(answer))
         findings = Findings(
             scores={place: 90 if knows == self._is_right(self.rows[task.id].output) else 10},
             receipts={task.id: self._make_receipts(output.digest)},

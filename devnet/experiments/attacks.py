@@ -71,7 +71,7 @@ class TooLong(EconodeError):
 
 
 @dataclass(frozen=True, slots=True)
-class Scenario:
+class AttackScenario:
     """The attacker's plan. Each of its sellers has the smallest allowed bond per slot that it
     fills."""
 
@@ -90,10 +90,10 @@ class Scenario:
     """The share of the attacker's runs for honest buyers that fail."""
 
 
-class Town:
+class AttackedTown:
     """Simulates one scenario epoch by epoch, with the honest accounts and the attacker's."""
 
-    def __init__(self, scenario: Scenario, seed: int, *, honest: int = HONEST) -> None:
+    def __init__(self, scenario: AttackScenario, seed: int, *, honest: int = HONEST) -> None:
         self.scenario = scenario
         self.seed = seed
         names = [f"honest {i}" for i in range(honest)]
@@ -260,20 +260,23 @@ allowed bond.
 """
 
 
-def list_scenarios() -> tuple[Scenario, ...]:
+def list_scenarios() -> tuple[AttackScenario, ...]:
     """Controls without an attack, then each attack."""
     return (
-        *(Scenario(f"control-{agents}", "none", agents) for agents in RINGS),
-        Scenario("control-careless", "none", failures=CARELESS),
-        *(Scenario(f"ring-{agents}", "wash", agents) for agents in RINGS),
-        *(Scenario(f"wash-{bond}", "wash", SLOTS, 1, bond * BOND_UNIT) for bond in BONDS),
-        *(Scenario(f"slander-{bond}", "slander", SLOTS, 1, bond * BOND_UNIT) for bond in BONDS),
-        Scenario("whitewash", "whitewash", failures=CARELESS),
-        Scenario("hasty-slander-0", "slander", SLOTS, 1, snapshot_ms_min=0),
+        *(AttackScenario(f"control-{agents}", "none", agents) for agents in RINGS),
+        AttackScenario("control-careless", "none", failures=CARELESS),
+        *(AttackScenario(f"ring-{agents}", "wash", agents) for agents in RINGS),
+        *(AttackScenario(f"wash-{bond}", "wash", SLOTS, 1, bond * BOND_UNIT) for bond in BONDS),
+        *(
+            AttackScenario(f"slander-{bond}", "slander", SLOTS, 1, bond * BOND_UNIT)
+            for bond in BONDS
+        ),
+        AttackScenario("whitewash", "whitewash", failures=CARELESS),
+        AttackScenario("hasty-slander-0", "slander", SLOTS, 1, snapshot_ms_min=0),
     )
 
 
-def get_control(scenario: Scenario) -> str:
+def get_control(scenario: AttackScenario) -> str:
     """The name of the scenario that differs from this one only in the attack."""
     if scenario.attack == "whitewash":
         return "control-careless"

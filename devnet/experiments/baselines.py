@@ -15,7 +15,7 @@ SATISFIED_MIN = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class Rating:
+class PeerRating:
     """`rater` rated `subject` with `value`, from 0 (bad) to 1 (good)."""
 
     rater: bytes
@@ -23,7 +23,7 @@ class Rating:
     value: float
 
 
-def average(ratings: Iterable[Rating]) -> dict[bytes, float]:
+def average(ratings: Iterable[PeerRating]) -> dict[bytes, float]:
     """The mean of each subject's ratings, whoever gave them; a subject without ratings is
     missing."""
     sums: dict[bytes, float] = {}
@@ -34,7 +34,7 @@ def average(ratings: Iterable[Rating]) -> dict[bytes, float]:
     return {subject: sums[subject] / counts[subject] for subject in sums}
 
 
-def compute_local_trust(ratings: Iterable[Rating]) -> dict[bytes, dict[bytes, float]]:
+def compute_local_trust(ratings: Iterable[PeerRating]) -> dict[bytes, dict[bytes, float]]:
     """EigenTrust's c_ij: the number of i's good ratings of j minus its bad ones, at least 0,
     normalised so that i's values add up to 1.
     """
@@ -53,7 +53,7 @@ def compute_local_trust(ratings: Iterable[Rating]) -> dict[bytes, dict[bytes, fl
 
 
 def eigentrust(
-    ratings: Iterable[Rating],
+    ratings: Iterable[PeerRating],
     peers: Collection[bytes],
     pretrusted: Collection[bytes],
     pretrust: float = PRETRUST,

@@ -15,19 +15,34 @@ from statistics import fmean, median
 
 import msgspec
 
-from devnet.experiments.attacks import HONEST, SLOTS, Scenario, Town, get_control, list_scenarios
-from devnet.experiments.collusion_results import STRIDE, Result, Run, Spread, spread
+from devnet.experiments.attacks import (
+    HONEST,
+    SLOTS,
+    AttackedTown,
+    AttackScenario,
+    get_control,
+    list_scenarios,
+)
+from devnet.experiments.collusion_results import (
+    STRIDE,
+    AttackResult,
+    CollusionRun,
+    SeedSpread,
+    spread,
+)
 from devnet.experiments.population import count_spent
-from devnet.experiments.schemes import SCHEMES, History, Scores, count_wins
+from devnet.experiments.schemes import SCHEMES, RatingHistory, Scores, count_wins
 
 EPOCHS = 12
 SEEDS = 30
 
 
-def run_scenario(scenario: Scenario, seed: int, epochs: int = EPOCHS, honest: int = HONEST) -> Run:
+def run_scenario(
+    scenario: AttackScenario, seed: int, epochs: int = EPOCHS, honest: int = HONEST
+) -> CollusionRun:
     """Play one scenario in a new network, and record the scores under every scheme."""
-    town = Town(scenario, seed, honest=honest)
-    history = History()
+    town = AttackedTown(scenario, seed, honest=honest)
+    history = RatingHistory()
     history.add(town.population.facts, ())
     sybils: dict[str, list[float]] = {scheme: [] for scheme in SCHEMES}
     others: dict[str, list[float]] = {scheme: [] for scheme in SCHEMES}
@@ -52,7 +67,7 @@ def run_scenario(scenario: Scenario, seed: int, epochs: int = EPOCHS, honest: in
             for scheme in SCHEMES:
                 sybils[scheme].append(fmean(scores[scheme].get(key, 0) for key in town.slots))
                 others[scheme].append(fmean(scores[scheme].get(key, 0) for key in town.honest))
-    return Run(
+    return CollusionRun(
         scenario=scenario.name,
         seed=seed,
         bonded=town.bonded,
@@ -64,7 +79,7 @@ def run_scenario(scenario: Scenario, seed: int, epochs: int = EPOCHS, honest: in
     )
 
 
-def summarize(runs: Sequence[Run]) -> list[Result]:
+def summarize(runs: Sequence[CollusionRun]) -> list[AttackResult]:
     """Compare the runs with their controls; return one result for each scenario and scheme."""
     found = {(run.scenario, run.seed): run for run in runs}
     results = []
@@ -76,15 +91,17 @@ def summarize(runs: Sequence[Run]) -> list[Result]:
     return results
 
 
-def _compare(scenario: Scenario, scheme: str, pairs: Sequence[tuple[Run, Run]]) -> Result:
-    def over(measure: Callable[[Run, Run], float]) -> Spread:
+def _compare(
+    scenario: AttackScenario, scheme: str, pairs: Sequence[tuple[CollusionRun, CollusionRun]]
+) -> AttackResult:
+    def over(measure: Callable[[CollusionRun, CollusionRun], float]) -> SeedSpread:
         return spread([measure(run, control) for run, control in pairs])
 
-    def gain(run: Run, control: Run) -> float:
+    def gain(run: CollusionRun, control: CollusionRun) -> float:
         return run.sybils[scheme][-1] - control.sybils[scheme][-1]
 
     is_paid = all(run.spent > 0 for run, _ in pairs)
-    return Result(
+    return AttackResult(
         scenario=scenario.name,
         scheme=scheme,
         bonded=round(median(run.bonded for run, _ in pairs)),
@@ -145,7 +162,9 @@ def main(arguments: Sequence[str] | None = None) -> None:
         print("\n".join(render(results)))
 
 
-def _choose(names: Sequence[str] | None, parser: argparse.ArgumentParser) -> tuple[Scenario, ...]:
+def _choose(
+    names: Sequence[str] | None, parser: argparse.ArgumentParser
+) -> tuple[AttackScenario, ...]:
     scenarios = list_scenarios()
     if names is None:
         return scenarios
@@ -156,11 +175,11 @@ def _choose(names: Sequence[str] | None, parser: argparse.ArgumentParser) -> tup
     return tuple(scenario for scenario in scenarios if scenario.name in wanted)
 
 
-def _load(path: Path) -> list[Run]:
-    return msgspec.convert(json.loads(path.read_text(encoding="utf-8"))["runs"], list[Run])
+def _load(path: Path) -> list[CollusionRun]:
+    return msgspec.convert(json.loads(path.read_text(encoding="utf-8"))["runs"], list[CollusionRun])
 
 
-def _run_all(scenarios: Sequence[Scenario], seeds: range, epochs: int) -> list[Run]:
+def _run_all(scenarios: Sequence[AttackScenario], seeds: range, epochs: int) -> list[CollusionRun]:
     runs = []
     for seed in seeds:
         print(f"... seed {seed} of {seeds[0]} to {seeds[-1]}", file=sys.stderr)
@@ -168,7 +187,7 @@ def _run_all(scenarios: Sequence[Scenario], seeds: range, epochs: int) -> list[R
     return runs
 
 
-def render(results: Sequence[Result]) -> list[str]:
+def render(results: Sequence[AttackResult]) -> list[str]:
     """Format a table with a row for each scenario and scheme. It shows medians over the seeds, and
     for the gain also the 5th and 95th percentiles.
     """

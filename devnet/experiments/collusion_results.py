@@ -13,7 +13,7 @@ STRIDE = 2
 """Epochs between two readings of the scores."""
 
 
-class Run(msgspec.Struct, frozen=True):
+class CollusionRun(msgspec.Struct, frozen=True):
     """The measurements of one scenario with one seed. Its lists hold mean scores in ppm, read after
     every STRIDE epochs.
     """
@@ -34,7 +34,7 @@ class Run(msgspec.Struct, frozen=True):
     """
 
 
-class Spread(msgspec.Struct, frozen=True):
+class SeedSpread(msgspec.Struct, frozen=True):
     """The distribution of one measurement over all seeds."""
 
     median: float
@@ -43,32 +43,32 @@ class Spread(msgspec.Struct, frozen=True):
     high: float
 
 
-class Result(msgspec.Struct, frozen=True):
+class AttackResult(msgspec.Struct, frozen=True):
     """The effect of one attack under one scheme, compared with its control. Scores are in ppm."""
 
     scenario: str
     scheme: str
     bonded: int
     rater_bond: int
-    spent: Spread
-    snapshots: Spread
-    sybils: Spread
-    gained: Spread
+    spent: SeedSpread
+    snapshots: SeedSpread
+    sybils: SeedSpread
+    gained: SeedSpread
     """The score that the attacker's average seller gained."""
-    gained_per_bonded: Spread
+    gained_per_bonded: SeedSpread
     """The score that all the attacker's sellers gained together, per credit that it bonded."""
-    gained_per_spent: Spread | None
-    honest: Spread
-    honest_lost: Spread
-    wins: Spread
-    wins_gained: Spread
+    gained_per_spent: SeedSpread | None
+    honest: SeedSpread
+    honest_lost: SeedSpread
+    wins: SeedSpread
+    wins_gained: SeedSpread
 
 
-def spread(values: Sequence[float]) -> Spread:
+def spread(values: Sequence[float]) -> SeedSpread:
     """Median and the 5th and 95th percentile (nearest rank) of some values."""
     ordered = sorted(values)
     last = len(ordered) - 1
-    return Spread(
+    return SeedSpread(
         median=_round(median(ordered)),
         low=_round(ordered[round(0.05 * last)]),
         high=_round(ordered[round(0.95 * last)]),

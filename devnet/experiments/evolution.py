@@ -33,11 +33,11 @@ from devnet.experiments.selection import (
     Course,
     imitate,
 )
-from devnet.sim.market.crowd import CAPABILITY, Crowd
+from devnet.sim.market.crowd import CAPABILITY, HonestMarket
 from econode.formats.pack_format import OUTPUT
 from identity import cbor
 from protocols.agents import spot
-from protocols.agents.findings import Failure, Findings, Outcome, Output
+from protocols.agents.findings import Findings, HeldOutput, Outcome, RunFailure
 from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.ledger.checking.tolerance import list_dissents
@@ -58,7 +58,7 @@ _RIGHT = hashlib.sha256(b"right").digest()
 
 
 @dataclass(frozen=True, slots=True)
-class Setting:
+class ExperimentSetting:
     """The conditions of one experiment. `cheats` are the dishonest strategies at its start.
 
     `semantics` is the version of the rules. With `is_unfined`, results are checked by samples
@@ -76,21 +76,23 @@ class Setting:
 
 
 SETTINGS = {
-    "version 4, one refuser": Setting((REFUSER,), 4),
-    "one refuser": Setting((REFUSER,)),
-    "four refusers": Setting((REFUSER,) * 4),
-    "three liars": Setting((LIAR,) * 3),
-    "all kinds": Setting((REFUSER, REFUSER, LAZY, LIAR)),
-    "no fines": Setting((LIAR,), is_unfined=True),
-    "no fines, memory": Setting((LIAR,), is_unfined=True, memory="lasting"),
-    "no fines, memory, new keys": Setting((LIAR,), SUPPORTED, True, "new keys"),
-    "the same, shown probes": Setting((LIAR,), SUPPORTED, True, "new keys", "shown"),
-    "the same, hidden probes": Setting((LIAR,), SUPPORTED, True, "new keys", "hidden"),
+    "version 4, one refuser": ExperimentSetting((REFUSER,), 4),
+    "one refuser": ExperimentSetting((REFUSER,)),
+    "four refusers": ExperimentSetting((REFUSER,) * 4),
+    "three liars": ExperimentSetting((LIAR,) * 3),
+    "all kinds": ExperimentSetting((REFUSER, REFUSER, LAZY, LIAR)),
+    "no fines": ExperimentSetting((LIAR,), is_unfined=True),
+    "no fines, memory": ExperimentSetting((LIAR,), is_unfined=True, memory="lasting"),
+    "no fines, memory, new keys": ExperimentSetting((LIAR,), SUPPORTED, True, "new keys"),
+    "the same, shown probes": ExperimentSetting((LIAR,), SUPPORTED, True, "new keys", "shown"),
+    "the same, hidden probes": ExperimentSetting((LIAR,), SUPPORTED, True, "new keys", "hidden"),
 }
 
 
-class _Generation(Crowd):
-    def __init__(self, setting: Setting, strategies: list[str], rng: random.Random) -> None:
+class _Generation(HonestMarket):
+    def __init__(
+        self, setting: ExperimentSetting, strategies: list[str], rng: random.Random
+    ) -> None:
         super().__init__(None, rng.getrandbits(32), MEMBERS, setting.semantics)
         self.strategies = dict(zip(self.members, strategies, strict=True))
         self._rng = rng
@@ -131,15 +133,15 @@ class _Generation(Crowd):
         self._ran.add(key)
         return _RIGHT
 
-    def _sample(self, key: bytes, task: Task, duty: Duty) -> spot.Sample | Failure:
+    def _sample(self, key: bytes, task: Task, duty: Duty) -> spot.SpotSample | RunFailure:
         if not self._planners[key].list_sampled(self.state, duty):
-            return spot.Sample((), finding=spot.Finding())
+            return spot.SpotSample((), finding=spot.SpotFinding())
         if (found := self._work(key, task)) is None:
-            return Failure("crashed")
+            return RunFailure("crashed")
         leaf = OUTPUT.to_bytes() + task.input + found
         differs = found != duty.output
         near = next((x.party for x in list_dissents(task) if differs and x.found == leaf), None)
-        return spot.Sample((leaf,), finding=spot.Finding((0,) * differs, 0, 1, near))
+        return spot.SpotSample((leaf,), finding=spot.SpotFinding((0,) * differs, 0, 1, near))
 
     def _plan(self, key: bytes) -> list[AnyBody]:
         outcomes = dict[bytes, Outcome]()
@@ -153,7 +155,7 @@ class _Generation(Crowd):
                 samples[spot.make_run_key(task)] = self._sample(key, task, duty)
             elif duty.kind in ("work", "reveal_work", "deliver"):
                 found = self._work(key, task)
-                outcomes[task.id] = Output(found, 1) if found else Failure("crashed")
+                outcomes[task.id] = HeldOutput(found, 1) if found else RunFailure("crashed")
                 held = [found, compute_digest_with_files(found or b"")]
                 signers = self.members if duty.kind == "deliver" else ()
                 receipts[task.id] = tuple(cbor.encode([each, held]) for each in signers)
@@ -166,7 +168,7 @@ class _Generation(Crowd):
 
 
 class _Buyer:
-    def __init__(self, setting: Setting, rng: random.Random) -> None:
+    def __init__(self, setting: ExperimentSetting, rng: random.Random) -> None:
         self._setting = setting
         self._rng = rng
         self.outvoted = dict[bytes, int]()
@@ -207,7 +209,7 @@ class _Buyer:
                 del self.checked[key]
 
 
-def evolve(setting: Setting, generations: int = 100, seed: int = 0) -> Course:
+def evolve(setting: ExperimentSetting, generations: int = 100, seed: int = 0) -> Course:
     rng = random.Random(seed)
     course = Course()
     strategies = [*setting.cheats, *[HONEST] * (MEMBERS - len(setting.cheats))]

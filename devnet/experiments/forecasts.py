@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from pathlib import Path
 
-from protocols.tasks.forecast.demand import HORIZON_INTERVALS, Demand
+from protocols.tasks.forecast.demand import HORIZON_INTERVALS, DemandForecaster
 from protocols.tasks.forecast.durations import ALL, Durations, compute_loss
 
 TRACES = ("llm_code", "llm_conv")
@@ -48,7 +48,7 @@ def score_durations(tasks: Iterable[tuple[int, float]]) -> tuple[float, float]:
 def score_demand(values: Sequence[float], interval_s: int) -> tuple[float, str]:
     """Score forecasts of demand. Return their absolute error relative to that of repeating the last
     value, and the name of the most used forecaster."""
-    demand = Demand(1_000 * interval_s)
+    demand = DemandForecaster(1_000 * interval_s)
     error = 0.0
     plain = 0.0
     used = Counter[str]()

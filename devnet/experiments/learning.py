@@ -21,21 +21,21 @@ from msgspec import UNSET
 
 from crdt.facts import Awarded, Fact, TaskEnded, TaskTerms, WorkCommitted
 from crdt.facts.tasks import Mechanism
-from devnet.sim.market.crowd import CAPABILITY, Crowd
-from node.home.config import NEW_HOME, Agent
+from devnet.sim.market.crowd import CAPABILITY, HonestMarket
+from node.home.config import NEW_HOME, AgentConfig
 from protocols.agents.strategies import Cost
 from protocols.genesis import PPM, Parameters
 from protocols.ledger.operations.operation import Offer
 from protocols.ledger.operations.tasks import CancelTask
 from protocols.ledger.task_terms import compute_time_price
 from protocols.tasks.forecast import copies
-from protocols.tasks.forecast.history import History, TaskStats
+from protocols.tasks.forecast.history import TaskStatistics, TaskStats
 from protocols.tasks.forecast.learner import Learner
-from protocols.tasks.quotes import RequestedTerms, Seller, Supply, make_quote
+from protocols.tasks.quotes import QuotedSeller, RequestedTerms, SellerSupply, make_quote
 
 RATE = NEW_HOME["agent", "price_per_run_second"]
 """The credits that one second of run time costs every seller."""
-FLAT = Agent().price_base
+FLAT = AgentConfig().price_base
 """The flat price. It applies if a task states no run time, or if a seller has no price
 per second.
 """
@@ -61,12 +61,12 @@ STALL_MS = 15_000
 RUN_MS = 3_000
 
 
-class _Timed(Crowd):
+class _Timed(HonestMarket):
     """A simulated committee in which a seller's run of a task takes `draw_ms(seller, task)` ms."""
 
     def __init__(self, seed: int, draw_ms: Callable[[bytes, bytes], float]) -> None:
         super().__init__(Parameters(work_phase_ms=1_800_000), seed)
-        self.history = History(self.buyer)
+        self.history = TaskStatistics(self.buyer)
         self.seen = list[Fact]()
         self._draw_ms = draw_ms
         self._ends: dict[tuple[bytes, bytes], tuple[int, int]] = {}
@@ -104,7 +104,7 @@ class _Timed(Crowd):
 
 
 @dataclass(frozen=True, slots=True)
-class Sold:
+class SaleGains:
     """Credits for each task: what the first seller gained, the price, and the winner's cost.
 
     The gain is the price less the run's cost for the tasks won, less the fees for new prices. It
@@ -122,10 +122,10 @@ def sell(
     mechanism: Mechanism = "vickrey",
     seed: int = 0,
     mean_s: float = LONG_S,
-) -> Sold:
+) -> SaleGains:
     """Let three sellers bid for `tasks` tasks on each set of `machines`; return the means."""
     markets = (_sell(pricings, tasks, each, mechanism, seed, mean_s) for each in machines)
-    return Sold(*map(mean, zip(*(row for rows in markets for row in rows), strict=True)))
+    return SaleGains(*map(mean, zip(*(row for rows in markets for row in rows), strict=True)))
 
 
 def _sell(
@@ -136,7 +136,7 @@ def _sell(
     seed: int,
     mean_s: float,
 ) -> Iterator[tuple[float, int, float]]:
-    """Yield the fields of `Sold` for each task.
+    """Yield the fields of `SaleGains` for each task.
 
     As on a node, a learner sees the times of its own runs, both as the seller and as a checker.
     """
@@ -210,7 +210,7 @@ def hurry(tasks: int, *, has_copies: bool) -> tuple[float, float]:
     stalled = []
     books = crowd.state.books
     cost = Cost(FLAT, second_price=round(RATE * PPM))
-    supply = Supply([Seller(key, True, cost) for key in crowd.members])
+    supply = SellerSupply([QuotedSeller(key, True, cost) for key in crowd.members])
     before = books.stake.get(crowd.buyer, "free")
     for number in range(tasks):
         stalls = random.Random(number).random() < STALLED

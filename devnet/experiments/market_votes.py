@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from crdt.facts import TaskOpened, VerifiersDrawn
 from crdt.facts.votes import AnswersCounted
 from devnet.sim.market.parties.plan import MarketPlan
-from devnet.sim.market.parties.workloads import Setting
+from devnet.sim.market.parties.workloads import RulesSetting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import map_in_processes
@@ -43,7 +43,7 @@ def make_plans() -> Iterator[MarketPlan]:
     """Yield a market's plan for each seed: plain settings, the newest rules and some cheats."""
     for seed in count():
         rng = Random(f"votes/{seed}")
-        plan = make_plan(seed, CHEATS[0], setting=Setting(is_plain=True))
+        plan = make_plan(seed, CHEATS[0], setting=RulesSetting(is_plain=True))
         kind = rng.choice(CHEATS)
         seats = rng.randint(4, len(plan.traders))
         cheats = tuple((each.name, kind) for each in rng.sample(plan.traders, rng.randint(1, 3)))

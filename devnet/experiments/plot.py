@@ -9,7 +9,7 @@ from typing import Any
 
 import matplotlib
 
-from devnet.experiments.collusion_results import STRIDE, Result, Run, spread
+from devnet.experiments.collusion_results import STRIDE, AttackResult, CollusionRun, spread
 from devnet.experiments.schemes import SCHEMES
 
 NAMES = {
@@ -30,7 +30,7 @@ LOSSES = ("slander-0", "slander-10", "slander-40", "hasty-slander-0")
 PPM = 1_000_000
 
 
-def draw_results(runs: Sequence[Run], results: Sequence[Result], path: Path) -> None:
+def draw_results(runs: Sequence[CollusionRun], results: Sequence[AttackResult], path: Path) -> None:
     """Write the figure as SVG: the same results give the same bytes."""
     matplotlib.use("svg")
     import matplotlib.pyplot as plt
@@ -53,7 +53,9 @@ def draw_results(runs: Sequence[Run], results: Sequence[Result], path: Path) -> 
         plt.close(figure)
 
 
-def _draw_series(axes: Any, runs: Sequence[Run], scenario: str, whose: str, title: str) -> None:
+def _draw_series(
+    axes: Any, runs: Sequence[CollusionRun], scenario: str, whose: str, title: str
+) -> None:
     """Plot each scheme's mean score by epoch: the median over the seeds, in a band from the 5th to
     the 95th percentile.
     """
@@ -85,7 +87,7 @@ def _draw_series(axes: Any, runs: Sequence[Run], scenario: str, whose: str, titl
 
 
 def _draw_bars(
-    axes: Any, results: Sequence[Result], scenarios: Sequence[str], figure: str, title: str
+    axes: Any, results: Sequence[AttackResult], scenarios: Sequence[str], figure: str, title: str
 ) -> None:
     """A group of bars for each scenario: the median of the seeds, and the range from 5 to 95 %."""
     found = {(result.scenario, result.scheme): getattr(result, figure) for result in results}

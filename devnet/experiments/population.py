@@ -13,10 +13,10 @@ from functools import lru_cache, partial
 
 from crdt.facts import BidRevealed, BidsClosed, Fact, OfferedCapability, Settled
 from crdt.facts.auctions import BundleBid
-from devnet.experiments.baselines import Rating
+from devnet.experiments.baselines import PeerRating
 from devnet.sim.bare import make_batch
 from identity import envelope, keys, schema
-from protocols.agents.findings import Failure, Output
+from protocols.agents.findings import HeldOutput, RunFailure
 from protocols.agents.plan import Planner
 from protocols.agents.strategies import PASS, Chance, Cost, Decision, View
 from protocols.genesis import (
@@ -47,7 +47,7 @@ BATCHES_MAX = 2_000
 FREE = 10_000_000
 DURATION_MS = 3_600_000
 INPUT = hashlib.sha256(b"input").digest()
-OUTPUT = Output(hashlib.sha256(b"output").digest(), 6)
+OUTPUT = HeldOutput(hashlib.sha256(b"output").digest(), 6)
 CAPABILITIES = tuple(
     OfferedCapability(hashlib.sha256(b"capability %d" % i).digest(), f"work{i}", "1")
     for i in range(20)
@@ -57,7 +57,7 @@ VALUES = {"excellent": 1.0, "satisfactory": 0.5, "poor": 0.0, "byzantine": 0.0}
 
 
 @dataclass(frozen=True, slots=True)
-class Auction:
+class BiddingRound:
     """The revealed bids of one round; together with weights they determine its result."""
 
     task: bytes
@@ -72,8 +72,8 @@ class Phase:
     """
 
     facts: list[Fact] = field(default_factory=list)
-    ratings: list[Rating] = field(default_factory=list)
-    auctions: list[Auction] = field(default_factory=list)
+    ratings: list[PeerRating] = field(default_factory=list)
+    auctions: list[BiddingRound] = field(default_factory=list)
     winners: list[bytes] = field(default_factory=list)
     """The sellers of the settled tasks, in the order of the settlements."""
 
@@ -242,21 +242,21 @@ class Population:
                 pairs += [(key, body) for body in bodies]
         return pairs
 
-    def _work(self, id_: bytes, key: bytes) -> Output | Failure:
+    def _work(self, id_: bytes, key: bytes) -> HeldOutput | RunFailure:
         task = self.state.get_task(id_)
         if task is None or not self._fails(task, key):
             return OUTPUT
-        return Failure("crashed")
+        return RunFailure("crashed")
 
     def _note(self, phase: Phase, facts: Sequence[Fact]) -> None:
         phase.facts += facts
         for fact in facts:
             if isinstance(fact, BidsClosed):
-                phase.auctions.append(Auction(fact.task, fact.seed, {}))
+                phase.auctions.append(BiddingRound(fact.task, fact.seed, {}))
             elif isinstance(fact, BidRevealed):
                 _find(phase.auctions, fact.task).prices[fact.bidder] = fact.price
             elif isinstance(fact, Settled):
-                phase.ratings.append(Rating(fact.rater, fact.executor, VALUES[fact.grade]))
+                phase.ratings.append(PeerRating(fact.rater, fact.executor, VALUES[fact.grade]))
                 phase.winners.append(fact.executor)
 
 
@@ -268,5 +268,5 @@ def count_spent(facts: Iterable[Fact], payers: frozenset[bytes]) -> int:
     return spent
 
 
-def _find(auctions: Sequence[Auction], task: bytes) -> Auction:
+def _find(auctions: Sequence[BiddingRound], task: bytes) -> BiddingRound:
     return next(auction for auction in reversed(auctions) if auction.task == task)

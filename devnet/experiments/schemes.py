@@ -12,9 +12,9 @@ import msgspec
 
 from crdt.facts import Fact, Settled, Snapshot
 from crdt.reputation import PPM, ReputationView, compute_weight
-from devnet.experiments.attacks import BUDGET, Town
-from devnet.experiments.baselines import Rating, average, eigentrust
-from devnet.experiments.population import Auction
+from devnet.experiments.attacks import BUDGET, AttackedTown
+from devnet.experiments.baselines import PeerRating, average, eigentrust
+from devnet.experiments.population import BiddingRound
 from identity.schema import U63_MAX
 from protocols.auction.mechanisms import Bid, award_reverse
 
@@ -24,13 +24,13 @@ Scores = Mapping[bytes, int]
 
 
 @dataclass(slots=True)
-class History:
+class RatingHistory:
     """Collects a run's ratings and facts (log records) in order, and scores them by each scheme."""
 
-    ratings: list[Rating] = field(default_factory=list)
+    ratings: list[PeerRating] = field(default_factory=list)
     unweighted: ReputationView = field(default_factory=ReputationView)
 
-    def add(self, facts: Sequence[Fact], ratings: Sequence[Rating]) -> None:
+    def add(self, facts: Sequence[Fact], ratings: Sequence[PeerRating]) -> None:
         self.ratings += ratings
         for fact in facts:
             if isinstance(fact, Snapshot):
@@ -42,7 +42,7 @@ class History:
             else:
                 self.unweighted.apply(fact)
 
-    def compute_scores(self, town: Town) -> dict[str, Scores]:
+    def compute_scores(self, town: AttackedTown) -> dict[str, Scores]:
         """The current scores of each scheme."""
         peers = {*town.founders, *town.honest, *town.attackers}
         mean = {key: round(PPM * value) for key, value in average(self.ratings).items()}
@@ -67,7 +67,7 @@ def _scale(trust: Mapping[bytes, float], founders: Collection[bytes]) -> Scores:
 
 
 def count_wins(
-    auctions: Sequence[Auction], scores: Scores, bidders: Collection[bytes]
+    auctions: Sequence[BiddingRound], scores: Scores, bidders: Collection[bytes]
 ) -> tuple[int, int]:
     """Count the auctions that `bidders` would win with these scores, and those with any winner.
 

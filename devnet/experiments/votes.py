@@ -17,7 +17,7 @@ from random import Random
 from typing import get_args
 
 from crdt.facts.votes import PPM, SEATS_MAX, AnswerForm, VoteTerms, Weights
-from protocols.tasks.votes.fold import Vote, count_votes
+from protocols.tasks.votes.fold import WeightedVote, count_votes
 
 OPTIONS = 4
 QUESTIONS = 40
@@ -27,7 +27,7 @@ Answers = tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Case:
+class CheatingCase:
     """A cheating strategy: `others` voters do no work, and all give the answers from `make`."""
 
     kind: str
@@ -36,7 +36,7 @@ class Case:
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class CheatingResult:
     """The shares of the price paid to a cheat (`paid`) and to an honest voter, and the share of the
     vote's answers that are right."""
 
@@ -53,13 +53,13 @@ def lie(rng: Random, truth: Answers) -> Answers:
 
 
 CASES = (
-    Case("always the most common answer", 1, lambda _, truth: (0,) * len(truth)),
-    Case("any answer", 1, lambda rng, truth: tuple(rng.randrange(OPTIONS) for _ in truth)),
-    *(Case("one agreed lie", others, lie) for others in range(2, 10)),
+    CheatingCase("always the most common answer", 1, lambda _, truth: (0,) * len(truth)),
+    CheatingCase("any answer", 1, lambda rng, truth: tuple(rng.randrange(OPTIONS) for _ in truth)),
+    *(CheatingCase("one agreed lie", others, lie) for others in range(2, 10)),
 )
 
 
-def run(case: Case, weights: Weights, seed: int, right: float = RIGHT) -> Result:
+def run(case: CheatingCase, weights: Weights, seed: int, right: float = RIGHT) -> CheatingResult:
     """Simulate one vote with the largest allowed number of voters (seats)."""
     rng = Random(f"{case.kind}/{case.others}/{seed}")
     # The first option is right more often than the others, so always choosing it earns something.
@@ -71,16 +71,16 @@ def run(case: Case, weights: Weights, seed: int, right: float = RIGHT) -> Result
         rows.append(tuple(good if rng.random() < right else bad for good, bad in luck))
     form = AnswerForm("choice", tuple(map(str, range(OPTIONS))))
     terms = VoteTerms(form, QUESTIONS, SEATS_MAX, SEATS_MAX, weights)
-    votes = [Vote(place.to_bytes(32), PPM, row) for place, row in enumerate(rows)]
+    votes = [WeightedVote(place.to_bytes(32), PPM, row) for place, row in enumerate(rows)]
     count = count_votes(terms, votes)
     hits = sum(found == good for found, good in zip(count.answers, truth, strict=True))
     others = count.agreed_ppm[: case.others]
     honest = count.agreed_ppm[case.others :]
     paid, earned = (sum(each) / len(each) / PPM for each in (others, honest))
-    return Result(case.kind, case.others, weights, paid, earned, hits / QUESTIONS)
+    return CheatingResult(case.kind, case.others, weights, paid, earned, hits / QUESTIONS)
 
 
-def average(results: Sequence[Result]) -> Result:
+def average(results: Sequence[CheatingResult]) -> CheatingResult:
     """The mean of runs of one case."""
 
     def mean(name: str) -> float:
@@ -88,7 +88,7 @@ def average(results: Sequence[Result]) -> Result:
 
     first = results[0]
     about = (first.kind, first.others, first.weights)
-    return Result(*about, mean("paid"), mean("honest"), mean("right"))
+    return CheatingResult(*about, mean("paid"), mean("honest"), mean("right"))
 
 
 def main() -> None:

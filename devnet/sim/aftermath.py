@@ -17,33 +17,33 @@ from typing import Any, cast
 
 from crdt import log
 from crdt.auctions import AuctionRow, fold_auction, get_auction
-from crdt.document import Document
-from crdt.explain import Explanation
+from crdt.document import LedgerDocument
+from crdt.explain import ScoreExplainer
 from crdt.facts import AuctionBegan, AuctionEnded, DeliveryEnded, Fact, decode_fact, encode_fact
 from devnet.sim.rows import compare_rows
-from node.api.feeds import LEDGER_TOPICS, LedgerSource, Start
+from node.api.feeds import LEDGER_TOPICS, LedgerSource, StreamStart
 from node.extras.auctions.descriptions import Known, describe, describe_summary
 from node.ledger.opening import SCHEMA, write_rows
 from node.ledger.rows import CHAIN_START, CommitteeTip, LedgerError, Rows, get_kind
 from node.logger.lines import JsonLines
 from node.monitoring import fact_lines
 from node.monitoring.metrics import PlaceMeter
-from node.monitoring.overview.tally import Tally
-from node.network.replication.blob_pins import Keeper
+from node.monitoring.overview.tally import CreditTally
+from node.network.replication.blob_pins import BlobPinner
 from node.pbft.driver import to_batch
 from node.schemas.facts import describe_fact
 from node.schemas.log import LogEntry, LogPage
 from node.tasks.descriptions import describe_task
 from node.tasks.waits import Waits
 from protocols.auction.screening import Screening
-from protocols.extras.anomalies.watch import Watch, count_owned
+from protocols.extras.anomalies.watch import AnomalyWatch, count_owned
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.ledger.auctions.rows import make_auction_row
 from protocols.ledger.state import EconomyState
 from protocols.ledger.task_rules.rows import make_task_row
 from protocols.pbft.committee import Committee
-from protocols.step import Executed
-from protocols.tasks.forecast.history import History
+from protocols.step import BatchToStore
+from protocols.tasks.forecast.history import TaskStatistics
 
 LOOK_POSITIONS = 32
 """Anomaly reports are made, and rows are rendered as text, at every multiple of this log
@@ -52,7 +52,7 @@ position."""
 JSON_LINES = JsonLines("node")
 LIVED_WITH = "whatever is ordered can be lived with"
 """The name of the invariant that no node fails on processing an ordered batch."""
-Read = Callable[[Executed], object]
+Read = Callable[[BatchToStore], object]
 
 
 class Aftermath:
@@ -65,11 +65,11 @@ class Aftermath:
         self._db = _open_ledger()
         weakref.finalize(self, self._db.close)
         self._tip = CommitteeTip(-1, log.GENESIS_PREVIOUS, CHAIN_START)
-        self._watch = Watch()
+        self._watch = AnomalyWatch()
         self._screening = Screening()
-        self._explanation = Explanation(me, None)
-        self._document = Document(client_id=1)
-        self._tally = Tally(me)
+        self._explanation = ScoreExplainer(me, None)
+        self._document = LedgerDocument(client_id=1)
+        self._tally = CreditTally(me)
         self._readers = {
             "the log": _read_again,
             "the ledger": self._write,
@@ -87,7 +87,7 @@ class Aftermath:
         entry = make_entry(committee.id, 0, log.GENESIS_PREVIOUS, state.time_ms, facts)
         self.head = entry.header.hash()
         """The hash of the genesis entry's header."""
-        genesis = Executed(
+        genesis = BatchToStore(
             committee.id,
             0,
             committee.network,
@@ -101,7 +101,7 @@ class Aftermath:
         self.problems = list(self.follow(genesis, state))
         """The problems that were found in processing the genesis."""
 
-    def follow(self, executed: Executed, state: EconomyState) -> Iterator[str]:
+    def follow(self, executed: BatchToStore, state: EconomyState) -> Iterator[str]:
         """Process a batch, and yield the problems found. `state` may already include later batches.
 
         After the first batch with a problem, later ones are skipped: their problems would say
@@ -114,7 +114,7 @@ class Aftermath:
             self._has_failed = True
             yield problem
 
-    def _follow(self, executed: Executed) -> Iterator[str]:
+    def _follow(self, executed: BatchToStore) -> Iterator[str]:
         for name, read in self._readers.items():
             try:
                 read(executed)
@@ -126,18 +126,18 @@ class Aftermath:
 
     # --- readers of the log that keep state ---------------------------------------------------
 
-    def _write(self, executed: Executed) -> None:
+    def _write(self, executed: BatchToStore) -> None:
         rows = Rows()
         rows.add_batch(to_batch(executed), self._tip)
         write_rows(self._db, rows)
         for _, reason in rows.stale.values():
             raise LedgerError(f"projections are stale: {reason}")
 
-    def _count(self, executed: Executed) -> None:
+    def _count(self, executed: BatchToStore) -> None:
         for fact in executed.facts:
             self._tally.add(fact, executed.time_ms)
 
-    def _show(self, executed: Executed) -> None:
+    def _show(self, executed: BatchToStore) -> None:
         self._document.apply_facts(executed.facts, executed.entry.header.time_ms)
         if executed.position % LOOK_POSITIONS:
             return
@@ -154,7 +154,7 @@ class Aftermath:
     def get_position(self) -> int:
         return self._state.position
 
-    def _judge(self, executed: Executed) -> None:
+    def _judge(self, executed: BatchToStore) -> None:
         for fact in executed.facts:
             self._watch.apply(fact, executed.entry.header.time_ms)
             self._screening.apply(fact, executed.entry.header.time_ms)
@@ -163,11 +163,11 @@ class Aftermath:
             self._watch.list_anomalies(count_owned((*k, amount) for k, amount in balances.items()))
             self._screening.list_evidence()
 
-    def _explain(self, executed: Executed) -> None:
+    def _explain(self, executed: BatchToStore) -> None:
         for item, fact in enumerate(executed.facts):
             self._explanation.apply(executed.position, item, fact)
 
-    def _tell(self, executed: Executed) -> None:
+    def _tell(self, executed: BatchToStore) -> None:
         """Render the log entry as the API and its event streams do."""
         header = executed.entry.header
         entry = LogEntry(
@@ -182,9 +182,9 @@ class Aftermath:
             return LogPage(entries=(entry,), next=executed.position + 1)
 
         service = cast(Any, SimpleNamespace(wait_facts=wait_facts))
-        run_at_once(LedgerSource(service, LEDGER_TOPICS, Start(executed.position)).read())
+        run_at_once(LedgerSource(service, LEDGER_TOPICS, StreamStart(executed.position)).read())
 
-    def _tell_auctions(self, executed: Executed) -> None:
+    def _tell_auctions(self, executed: BatchToStore) -> None:
         """Render an auction with all its bids and awards, when it ends and when each delivery
         ends."""
         for fact in executed.facts:
@@ -217,7 +217,7 @@ def run_at_once(coroutine: Coroutine[Any, Any, Any]) -> Any:
     raise RuntimeError("it waits for something")
 
 
-def _read_again(executed: Executed) -> None:
+def _read_again(executed: BatchToStore) -> None:
     """Check that decoding the log entry gives the facts (the log's records) that were encoded."""
     for fact, data in zip(executed.facts, executed.entry.items, strict=True):
         if decode_fact(data) != fact:
@@ -227,16 +227,16 @@ def _read_again(executed: Executed) -> None:
 def _make_listeners(state: EconomyState, me: bytes) -> dict[str, Read]:
     """A node's listeners for executed batches, by name, wired to stubs that store nothing."""
     store = cast(Any, SimpleNamespace(pin=lambda digest: None, unpin=lambda digest: None))
-    history = History(me)
+    history = TaskStatistics(me)
     return {
         "forecasts": lambda executed: history.apply(executed.facts, executed.time_ms),
         "telemetry": PlaceMeter().on_executed,
         "log lines": _write_lines,
-        "the keeper": Keeper(state, store).on_executed,
+        "the keeper": BlobPinner(state, store).on_executed,
     }
 
 
-def _write_lines(executed: Executed) -> None:
+def _write_lines(executed: BatchToStore) -> None:
     """Format a node's log messages about the batch, at every level, and discard them."""
     for _, line in fact_lines.list_lines(executed, MAIN_COMMITTEE, logging.DEBUG):
         JSON_LINES.format(logging.makeLogRecord(line))

@@ -12,9 +12,9 @@ from crdt.stake import StakeView, Unbalanced
 from devnet.history import HistoryEntry
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
+    from devnet.sim.member import SimulatedMember
 
-Report = Callable[[str, "Member", str], None]
+Report = Callable[[str, "SimulatedMember", str], None]
 
 
 class LiveBooks:
@@ -35,7 +35,7 @@ class LiveBooks:
         for fact in genesis:
             self.stake.apply(fact)
 
-    def apply(self, member: Member, entry: HistoryEntry, proven: Entry) -> None:
+    def apply(self, member: SimulatedMember, entry: HistoryEntry, proven: Entry) -> None:
         """Apply one batch. `proven` is the log's entry, which must hold exactly these facts."""
         if len(proven.items) != len(entry.facts) or compute_root(proven.items) != (
             proven.header.root
@@ -51,13 +51,13 @@ class LiveBooks:
             detail = f"position {entry.position}: {self.stake.totals()}"
             self._report("C1 conservation", member, detail)
 
-    def _note(self, member: Member, digest: bytes) -> None:
+    def _note(self, member: SimulatedMember, digest: bytes) -> None:
         self.operations += 1
         if digest in self._executed:
             self._report("S6 executes once", member, digest.hex()[:16])
         self._executed.add(digest)
 
-    def _apply(self, member: Member, position: int, fact: Fact) -> None:
+    def _apply(self, member: SimulatedMember, position: int, fact: Fact) -> None:
         is_mint = any(move.source_bucket == "minted" for move in fact.moves)
         if is_mint and not isinstance(fact, Imported):
             self._report("C1 conservation", member, f"mints at position {position}")

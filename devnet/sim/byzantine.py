@@ -24,7 +24,7 @@ from devnet.sim.mutate import (
     usurp,
     weaken_certificates,
 )
-from devnet.sim.plan import VIEW_LIES, Byzantine, Habit
+from devnet.sim.plan import VIEW_LIES, ByzantineMember, Habit
 from protocols.messages import (
     Batches,
     CarryNewView,
@@ -40,7 +40,7 @@ from protocols.messages import (
 from protocols.router import AnyHop
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
+    from devnet.sim.member import SimulatedMember
     from devnet.sim.world import World
 
 MUTATED_SHARE = 0.25
@@ -56,14 +56,14 @@ BOTH = 2
 class Sender:
     """The sender of an honest member: every message is sent at once."""
 
-    def __init__(self, world: World, member: Member) -> None:
+    def __init__(self, world: World, member: SimulatedMember) -> None:
         self._world = world
         self._member = member
 
     def send(self, to: bytes | None, message: Hop) -> None:
         self._world.send_frame(self._member, to, message)
 
-    def hears(self, source: Member) -> bool:
+    def hears(self, source: SimulatedMember) -> bool:
         """Whether this process receives the messages that `source` sends to this process's key."""
         return True
 
@@ -75,7 +75,7 @@ class Sender:
 class _Liar(Sender):
     """The base of dishonest senders, which may send each receiver a different message, or none."""
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member)
         self._random = Random(world.plan.seed * 31 + member.id)
 
@@ -104,7 +104,7 @@ class _Twin(_Liar):
     """One of two processes with the same key. Each exchanges messages with only one side of the
     committee; some members are on both sides."""
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member, liar)
         sides = Random(world.plan.seed * 17 + member.index)
         self._sides = {key: sides.choice((0, 1, BOTH)) for key in world.committee.members}
@@ -116,7 +116,7 @@ class _Twin(_Liar):
             return ((message, 0),)
         return ()
 
-    def hears(self, source: Member) -> bool:
+    def hears(self, source: SimulatedMember) -> bool:
         return self._sides.get(source.public, BOTH) in (self._side, BOTH)
 
 
@@ -131,7 +131,7 @@ class _Mutator(_Liar):
     honest offer of the same state.
     """
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member, liar)
         self._said: list[Hop] = []
         self._habit = liar.habit
@@ -243,7 +243,7 @@ class _Mutator(_Liar):
 class _Silent(_Liar):
     """Sends nothing from some time on."""
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member, liar)
         self._from_ms = self._random.choice((0, 5_000, world.plan.safety_ms))
 
@@ -257,7 +257,7 @@ class _Silent(_Liar):
 class _Slow(_Liar):
     """Sends everything late, but not so late that others time out at once."""
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member, liar)
         self._late_ms = self._random.choice(SLOW_MS)
 
@@ -269,7 +269,7 @@ class _Slow(_Liar):
 class _Selective(_Liar):
     """Sends to some members only."""
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member, liar)
         others = self._first_others()
         self._heard_by = set(self._random.sample(others, self._random.randrange(len(others))))
@@ -286,7 +286,7 @@ class _Equivocator(_Liar):
     conflicting votes.
     """
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member, liar)
         others = self._first_others()
         self._fooled = set(self._random.sample(others, (len(others) + 1) // 2))
@@ -309,7 +309,7 @@ class _Censor(_Liar):
     """Ignores one client's operations from some time on. As primary it still proposes all
     others."""
 
-    def __init__(self, world: World, member: Member, liar: Byzantine) -> None:
+    def __init__(self, world: World, member: SimulatedMember, liar: ByzantineMember) -> None:
         super().__init__(world, member, liar)
         self._victim = world.foundation.clients[0].public
         self._from_ms = self._random.choice((0, 5_000, 12_000))
@@ -332,7 +332,7 @@ _SENDERS: dict[str, type[_Liar]] = {
 }
 
 
-def make_sender(world: World, member: Member, liar: Byzantine | None) -> Sender:
+def make_sender(world: World, member: SimulatedMember, liar: ByzantineMember | None) -> Sender:
     """The sender of a member; it is honest if `liar` is None."""
     if liar is None:
         return Sender(world, member)

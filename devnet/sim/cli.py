@@ -14,8 +14,8 @@ from node.commands.common import JsonOption, make_app, render_pairs, render_tabl
 
 if TYPE_CHECKING:  # these take long to import, and `econode --help` needs none of them
     from devnet.sim.defects.search import DefectReport
-    from devnet.sim.plan import Plan
-    from devnet.sim.run import RunReport, SeedResult
+    from devnet.sim.plan import WorldPlan
+    from devnet.sim.run import SeedResult, SimulationReport
     from devnet.sim.twins import TwinsReport
 
 SCENARIOS_BYTES_MAX = 64 << 20
@@ -211,7 +211,7 @@ app.command("actors")(actors)
 app.command("groups")(groups)
 
 
-def _render_run(report: RunReport) -> list[str]:
+def _render_run(report: SimulationReport) -> list[str]:
     lines = render_pairs(
         [
             ("seeds", f"{report.seeds} from {report.first_seed}, {report.nodes} members"),
@@ -264,7 +264,7 @@ def _render_defects(report: DefectReport) -> list[str]:
     return [*table, "", f"{report.found} found, {report.missed} missed"]
 
 
-def _render_plan(plan: Plan) -> list[str]:
+def _render_plan(plan: WorldPlan) -> list[str]:
     return [f"{plan.n} members, {plan.link}", *map(str, (*plan.byzantine, *plan.faults)), ""]
 
 

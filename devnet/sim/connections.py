@@ -7,7 +7,7 @@ can break and be restored while both processes are running.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
+    from devnet.sim.member import SimulatedMember
     from devnet.sim.world import World
 
 NOTICE_MS = 12
@@ -21,7 +21,7 @@ class Connections:
     def __init__(self, world: World) -> None:
         self._world = world
 
-    def on_process(self, member: Member, is_up: bool) -> None:
+    def on_process(self, member: SimulatedMember, is_up: bool) -> None:
         """Tell the other members that the process of `member` has started (`is_up`) or ended."""
         if self._world.plan.tells_links:
             self._tell_later([(member, other) for other in self._world.members], is_up)
@@ -34,13 +34,13 @@ class Connections:
         ends = [(a, b) for a in members for b in members if (a.index, b.index) == pair]
         self._tell_later(ends, is_up)
 
-    def _tell_later(self, ends: list[tuple[Member, Member]], is_up: bool) -> None:
+    def _tell_later(self, ends: list[tuple[SimulatedMember, SimulatedMember]], is_up: bool) -> None:
         world = self._world
         for one, other in ends:
             if one is not other:
                 world.at(world.now_ms + NOTICE_MS, self._tell, one, other, is_up)
 
-    def _tell(self, one: Member, other: Member, is_up: bool) -> None:
+    def _tell(self, one: SimulatedMember, other: SimulatedMember, is_up: bool) -> None:
         """Notify both members. A new connection is reported only if both processes still run."""
         if is_up and not (one.is_up and other.is_up):
             return

@@ -17,13 +17,13 @@ from protocols.messages import GiveState, OfferState
 from protocols.pbft.state_server import give_chunks
 from protocols.state_tree import StateTree, cut, hash_chunks
 from protocols.step import (
+    BatchToStore,
     ChunkFetched,
-    Executed,
     History,
     Persist,
     ServeChunks,
     ServeOffer,
-    Snapshot,
+    StateSnapshot,
     TransferBegun,
     Transferred,
 )
@@ -37,13 +37,13 @@ class DiskFull(Exception):
     """Nothing can be written; existing data remains."""
 
 
-class Disk:
+class MemberDisk:
     """A member's disk, which outlives the member's process."""
 
     def __init__(self) -> None:
         self.is_full = False
-        self.batches: list[Executed] = []
-        self.snapshots: dict[int, Snapshot] = {}
+        self.batches: list[BatchToStore] = []
+        self.snapshots: dict[int, StateSnapshot] = {}
         self.coming: TransferBegun | None = None
         self.chunks: dict[int, bytes] = {}
         self.begins: dict[int, Transferred] = {}
@@ -108,7 +108,7 @@ class Disk:
         self._synced = len(self._history)
         self.durable = self._get_position()
 
-    def find_batches(self, start: int, count_max: int) -> list[Executed]:
+    def find_batches(self, start: int, count_max: int) -> list[BatchToStore]:
         """Consecutive batches from `start` on; none if the first one is not stored."""
         at = bisect_left(self.batches, start, key=lambda batch: batch.position)
         found = self.batches[at : at + count_max]
@@ -120,9 +120,9 @@ class Disk:
 
     def _apply(self, event: History) -> None:
         match event:
-            case Executed():
+            case BatchToStore():
                 self.batches.append(event)
-            case Snapshot():
+            case StateSnapshot():
                 self.snapshots[event.position] = event
             case TransferBegun():
                 self.coming = event
@@ -132,7 +132,7 @@ class Disk:
             case Transferred():
                 state = b"".join(data for _, data in sorted(self.chunks.items()))
                 certified = (event.committee, event.position, event.certificate)
-                self.snapshots[event.position] = Snapshot(*certified, state)
+                self.snapshots[event.position] = StateSnapshot(*certified, state)
                 self.begins[event.position] = event
                 self.coming = None
                 self.chunks = {}
@@ -161,7 +161,7 @@ class Disk:
 
 
 def answer_from(
-    snapshots: Mapping[int, Snapshot],
+    snapshots: Mapping[int, StateSnapshot],
     serve: ServeOffer | ServeChunks,
     ends: Mapping[int, EpochEnd] = MappingProxyType({}),
 ) -> list[OfferState | GiveState]:

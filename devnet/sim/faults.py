@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from devnet.sim.plan import PRIMARY, Fault
+from devnet.sim.plan import PRIMARY, SimulatedFault
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
+    from devnet.sim.member import SimulatedMember
     from devnet.sim.world import World
 
 BURST_DELAY_MS_MAX = 400
@@ -24,7 +24,7 @@ def schedule_faults(world: World) -> None:
         world.at(fault.at_ms, _start, world, fault)
 
 
-def _start(world: World, fault: Fault) -> None:
+def _start(world: World, fault: SimulatedFault) -> None:
     """Begin a fault and schedule its end. `PRIMARY` is resolved to a member now, so that the end
     applies to the same member even if the view has changed."""
     if PRIMARY in fault.nodes:
@@ -37,7 +37,7 @@ def _start(world: World, fault: Fault) -> None:
     _begin(world, fault)
 
 
-def _begin(world: World, fault: Fault) -> None:
+def _begin(world: World, fault: SimulatedFault) -> None:
     world.trace(f"begins: {fault.kind} {fault.nodes} {fault.value or ''}{fault.detail}")
     match fault.kind:
         case "power_loss":
@@ -68,7 +68,7 @@ def _begin(world: World, fault: Fault) -> None:
             _disturb(world, fault, 1)
 
 
-def _end(world: World, fault: Fault) -> None:
+def _end(world: World, fault: SimulatedFault) -> None:
     world.trace(f"ends: {fault.kind} {fault.nodes}")
     match fault.kind:
         case "power_loss":
@@ -95,7 +95,7 @@ def _end(world: World, fault: Fault) -> None:
             _disturb(world, fault, -1)
 
 
-def _lose_power(world: World, member: Member, how: str) -> None:
+def _lose_power(world: World, member: SimulatedMember, how: str) -> None:
     if not member.is_up:
         return
     if how == "idle":
@@ -105,7 +105,7 @@ def _lose_power(world: World, member: Member, how: str) -> None:
         member.ends_at = how
 
 
-def _disturb(world: World, fault: Fault, sign: int) -> None:
+def _disturb(world: World, fault: SimulatedFault, sign: int) -> None:
     """Begin (`sign` 1) or end (-1) a fault of the network."""
     links = world.links
     match fault.kind:
@@ -134,5 +134,5 @@ def _disturb(world: World, fault: Fault, sign: int) -> None:
             links.add_burst("delay", sign * min(fault.value // 1_000, BURST_DELAY_MS_MAX))
 
 
-def _members(world: World, fault: Fault) -> Iterator[Member]:
+def _members(world: World, fault: SimulatedFault) -> Iterator[SimulatedMember]:
     return (member for member in world.members if member.index in fault.nodes)

@@ -18,7 +18,7 @@ from node.home import credits
 from node.home.credits import choose_credits
 from protocols.calls import accounts
 from protocols.calls.rates import MICRO
-from protocols.calls.tabs import Terms, read_cover
+from protocols.calls.tabs import TabTerms, read_cover
 from protocols.genesis import Genesis, Member, derive_network_name
 from protocols.ledger import returns
 from protocols.ledger.operations.cells import Prepay
@@ -35,7 +35,7 @@ UNEVEN = (1, 1, 1, 1, 12)
 """Weights by which the friends use the machine. The first friend is the founder."""
 
 
-class Year(NamedTuple):
+class FriendsYear(NamedTuple):
     """A year's result: the share of the time that the machine worked, the first day on which a
     friend could not pay, and the fewest free credits that any friend had."""
 
@@ -44,7 +44,7 @@ class Year(NamedTuple):
     poorest: int
 
 
-class Pool:
+class FriendsNetwork:
     """A network as `econode up` makes it, whose founder has `free` credits."""
 
     def __init__(self, free: int = credits.POOL_FREE) -> None:
@@ -90,7 +90,7 @@ class Pool:
         if not cover.escrowed:
             return False
         committee = self.state.committee
-        terms = Terms(committee.network, committee.id, buyer.public, seller.public, cover.tab)
+        terms = TabTerms(committee.network, committee.id, buyer.public, seller.public, cover.tab)
         self.order(
             seller.public, ClaimTab(buyer.public, terms.sign(buyer, 1, cover.credits * MICRO))
         )
@@ -103,7 +103,9 @@ class Pool:
                 self.order(account, payment)
 
 
-def live_year(pool: Pool, weights: Sequence[int], seed: int, daily_ppm: int | None = None) -> Year:
+def live_year(
+    pool: FriendsNetwork, weights: Sequence[int], seed: int, daily_ppm: int | None = None
+) -> FriendsYear:
     """Run two jobs of one to seven hours a day. A quarter are on account, as when the founder's
     laptop sleeps. Without `daily_ppm`, the network's default return flow applies."""
     rng = random.Random(f"friends/{seed}")
@@ -122,14 +124,14 @@ def live_year(pool: Pool, weights: Sequence[int], seed: int, daily_ppm: int | No
                 first_refusal = first_refusal or day
             poorest = min(poorest, pool.get_free(buyer))
         pool.end_day(share)
-    return Year(worked / (365 * 24), first_refusal, poorest)
+    return FriendsYear(worked / (365 * 24), first_refusal, poorest)
 
 
 def _print_years() -> None:
     for name, weights in (("even", EVEN), ("uneven", UNEVEN)):
-        print(name, "defaults", live_year(Pool(), weights, 1))
-        print(name, "no return flow", live_year(Pool(), weights, 1, 0))
-        print(name, "earlier defaults", live_year(Pool(credits.FOUNDER_FREE), weights, 1))
+        print(name, "defaults", live_year(FriendsNetwork(), weights, 1))
+        print(name, "no return flow", live_year(FriendsNetwork(), weights, 1, 0))
+        print(name, "earlier defaults", live_year(FriendsNetwork(credits.FOUNDER_FREE), weights, 1))
 
 
 if __name__ == "__main__":

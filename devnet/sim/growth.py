@@ -33,13 +33,13 @@ from econode.tasks.scheduler import AHEAD
 from identity import cbor, envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
-from protocols.agents.workload import Load, limit_slots
+from protocols.agents.workload import CapabilityLoad, limit_slots
 from protocols.auction.commit_reveal import compute_bid_commitment, compute_work_commitment
 from protocols.genesis import Allotment, Founding, Genesis, Member, Parameters
 from protocols.ledger.growth import buying
-from protocols.ledger.growth.consent import Consent, compute_allowance, has_joined
-from protocols.ledger.growth.forming import Founder
-from protocols.ledger.growth.load import Gauge, Report
+from protocols.ledger.growth.consent import GrowthConsent, compute_allowance, has_joined
+from protocols.ledger.growth.forming import CommitteeFounder
+from protocols.ledger.growth.load import CommitteeLoad, Gauge
 from protocols.ledger.growth.working import CommitteeChooser, plan_move
 from protocols.ledger.members.committees import derive_founding
 from protocols.ledger.operations import operation as op
@@ -83,7 +83,7 @@ class Costs:
 @dataclass(eq=False, slots=True)
 class _Machine:
     key: PrivateKey
-    consent: Consent
+    consent: GrowthConsent
     debt_ms: float = 0.0
     """The CPU time that the node still needs for protocol work. Tasks run only in the rest of a
     tick.
@@ -119,7 +119,7 @@ class _Log:
         return state.execute(state.position + 1, now_ms, seed, batch)
 
 
-class World:
+class GrowthWorld:
     """A network of four members, `spares` that consent to serve in new committees, `workers` that
     only sell, and `buyers` that never run out of inputs. Each task runs for `run_ms`, and members
     check all of them."""
@@ -131,7 +131,9 @@ class World:
         keys = [PrivateKey(hashlib.sha256(b"growth %d" % n).digest()) for n in range(total)]
         peers = frozenset(key.public for key in keys[MEMBERS : MEMBERS + spares])
         self._machines = {
-            key.public: _Machine(key, Consent(key.public, peers, 10**6, _BOND, _BOND, 32, 5_000))
+            key.public: _Machine(
+                key, GrowthConsent(key.public, peers, 10**6, _BOND, _BOND, 32, 5_000)
+            )
             for key in keys
         }
         named = list(self._machines)
@@ -148,17 +150,17 @@ class World:
         self._main.followers = dict(self._machines)
         self._logs = {self._main.id: self._main}
         machines = list(self._machines.values())
-        self._founders = [Founder(x.consent) for x in machines[MEMBERS : MEMBERS + spares]]
+        self._founders = [CommitteeFounder(x.consent) for x in machines[MEMBERS : MEMBERS + spares]]
         self._movers = [
             CommitteeChooser(x.consent) for x in machines[MEMBERS + spares : total - buyers]
         ]
         self._buyers = machines[total - buyers :]
         self._gauges: dict[bytes, Gauge] = {}
-        self._reports: dict[bytes, Report] = {}
+        self._reports: dict[bytes, CommitteeLoad] = {}
         self.counts = Counter[str]()
         """Counts of tasks by outcome, of `refused` operations and of `transfers` between
         committees."""
-        self._slots = limit_slots(Load(1, (max(1, run_ms),)), _RULES)
+        self._slots = limit_slots(CapabilityLoad(1, (max(1, run_ms),)), _RULES)
         for key in named[:MEMBERS]:
             self._offer(self._main, key)
         for mover in self._movers:
@@ -326,7 +328,7 @@ class World:
         for mover in self._movers:
             self._move(mover, reports)
 
-    def _move(self, mover: CommitteeChooser, reports: dict[bytes, Report]) -> None:
+    def _move(self, mover: CommitteeChooser, reports: dict[bytes, CommitteeLoad]) -> None:
         me = mover.consent.me
         main = self._main.state
         machine = self._machines[me]

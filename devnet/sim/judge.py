@@ -14,9 +14,9 @@ import hashlib
 from typing import TYPE_CHECKING
 
 from crdt.log import HEAD_KIND, Head
-from devnet.history import History, HistoryEntry, Ordered
+from devnet.history import BatchOperation, CommitteeHistory, HistoryEntry
 from devnet.invariants import (
-    Violation,
+    InvariantViolation,
     check_auctions,
     check_chain,
     check_deposits,
@@ -47,10 +47,10 @@ from protocols.messages import (
     compute_batch_digest,
 )
 from protocols.pbft.view_change import ViewRow
-from protocols.step import Certified, Equivocation, Executed, Fault, Persist, Transferred
+from protocols.step import BatchToStore, Certified, Equivocation, PeerFault, Persist, Transferred
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
+    from devnet.sim.member import SimulatedMember
     from devnet.sim.world import World
 
 REST_MS = 5_000
@@ -64,13 +64,13 @@ ROWS_PER_SLOT = 2
 CLOCK_MARGIN_MS = 2
 
 
-class Judge:
+class MemberJudge:
     """Observes what every member does. `violations` holds the first violation, if there is one."""
 
     def __init__(self, world: World, liars: set[bytes]) -> None:
         self.world = world
         self.liars = liars
-        self.violations: list[Violation] = []
+        self.violations: list[InvariantViolation] = []
         self.view_changes = 0
         self.commits = 0
         self.healed_at = 0
@@ -80,7 +80,7 @@ class Judge:
         self._digests: dict[int, tuple[bytes, bytes]] = {}
         self._reached: dict[int, int] = {}
         """The log position that each process has executed, by the process's id."""
-        self._signed: dict[statements.Slot, bytes] = {}
+        self._signed: dict[statements.SigningSlot, bytes] = {}
         self._seen: set[bytes] = set()
         self._prepared: dict[tuple[int, int, int], bytes] = {}
         self._stable: dict[int, bytes] = {}
@@ -97,7 +97,7 @@ class Judge:
 
     # --- what members do ----------------------------------------------------------------------
 
-    def on_started(self, member: Member) -> None:
+    def on_started(self, member: SimulatedMember) -> None:
         self._reached[member.id] = member.core.executed
         if self._books is None:
             genesis = member.chain.genesis_entry
@@ -109,7 +109,7 @@ class Judge:
             state = member.chain.state
             self._aftermath = Aftermath(self.world.committee, state, member.public)
 
-    def on_sent(self, member: Member, message: Hop) -> None:
+    def on_sent(self, member: SimulatedMember, message: Hop) -> None:
         """Check each statement that an honest member sends. It may sign only one digest for each
         slot (kind, epoch, view and position; S4), and all honest members must prepare the same
         digest for a view and position (S2).
@@ -141,7 +141,7 @@ class Judge:
                     detail = f"(epoch, view, position) {slot.place}"
                     self._report("S2 one prepared digest per view and position", member, detail)
 
-    def on_persisted(self, member: Member, rows: list[Persist]) -> None:
+    def on_persisted(self, member: SimulatedMember, rows: list[Persist]) -> None:
         """Check the rows that an honest member writes to its vote log. Checkpoints must agree (S5);
         checkpoints, views and epochs need a quorum; no vote is for a view that the member has
         left."""
@@ -160,7 +160,7 @@ class Judge:
                 detail = f"{row.kind} {row.view}, {row.seq} after leaving for a later view"
                 self._report("S4 no vote in a view that was left", member, detail)
 
-    def on_executed(self, member: Member, executed: Executed) -> None:
+    def on_executed(self, member: SimulatedMember, executed: BatchToStore) -> None:
         """Check a batch that an honest member executes. It must come in order (S7), equal the other
         members' batch (S1), have q votes (S3), repeat no operation (S6), and conserve credits.
         """
@@ -188,7 +188,7 @@ class Judge:
             self._check_bounds(member)
             self._note_view(member)
 
-    def on_transferred(self, member: Member, transferred: Transferred) -> None:
+    def on_transferred(self, member: SimulatedMember, transferred: Transferred) -> None:
         """Check a fetched state that a member loads: q members must have certified it, and others
         must have reached the same state by executing."""
         if not member.is_honest:
@@ -209,7 +209,7 @@ class Judge:
             self._report("S7 nothing is lost", member, detail)
         self._reached[member.id] = transferred.position
 
-    def on_certified(self, member: Member, certified: Certified) -> None:
+    def on_certified(self, member: SimulatedMember, certified: Certified) -> None:
         """Check that a certificate holds q signatures over the true log head at its position."""
         if not member.is_honest:
             return
@@ -222,7 +222,7 @@ class Judge:
             detail = f"a false certificate of position {certified.position}"
             self._report("S3 executed means q votes", member, detail)
 
-    def on_blamed(self, member: Member, fault: Fault) -> None:
+    def on_blamed(self, member: SimulatedMember, fault: PeerFault) -> None:
         """Check that no honest member blames another, unless frames were damaged in transit."""
         accused = fault.peer
         counts = self.world.links.counts
@@ -230,11 +230,13 @@ class Judge:
             name = self._name(accused)
             self._report("C5 nobody honest is blamed", member, f"{name}: {fault.reason}")
 
-    def on_undecodable(self, member: Member, peer: bytes, frame: bytes, reason: str) -> None:
+    def on_undecodable(
+        self, member: SimulatedMember, peer: bytes, frame: bytes, reason: str
+    ) -> None:
         if not self.world.links.counts["corrupt"] and self._is_honest_member(peer):
             self._report("C5 nobody honest is blamed", member, f"{self._name(peer)}: {reason}")
 
-    def on_evidence(self, member: Member, evidence: Equivocation) -> None:
+    def on_evidence(self, member: SimulatedMember, evidence: Equivocation) -> None:
         """Check a member's evidence of equivocation: it must be two different statements of one
         Byzantine member for the same slot. If so, let the owner of the member that found it submit
         an accusation.
@@ -251,7 +253,7 @@ class Judge:
             return
         self.world.owners.on_evidence(member, evidence)
 
-    def on_failure(self, member: Member, error: Exception) -> None:
+    def on_failure(self, member: SimulatedMember, error: Exception) -> None:
         if member.is_honest:
             self._report("a core never fails", member, describe_error(error))
 
@@ -261,7 +263,7 @@ class Judge:
 
     # --- one batch ----------------------------------------------------------------------------
 
-    def _on_new(self, member: Member, executed: Executed, head: bytes) -> None:
+    def _on_new(self, member: SimulatedMember, executed: BatchToStore, head: bytes) -> None:
         """Check all effects of a batch, when the first honest member executes it."""
         if executed.position != len(self.entries):
             detail = f"{executed.position} is executed before {len(self.entries)}"
@@ -298,19 +300,19 @@ class Judge:
             self._report("an epoch follows another", member, problem)
         self.operations = self._books.operations
 
-    def _live(self, member: Member, executed: Executed) -> None:
+    def _live(self, member: SimulatedMember, executed: BatchToStore) -> None:
         """Run the batch through the code that a real node runs after consensus (`aftermath.py`)."""
         assert self._aftermath is not None
         for problem in self._aftermath.follow(executed, member.chain.state):
             self._report(LIVED_WITH, member, problem)
 
-    def _read_operation(self, data: bytes) -> Ordered:
+    def _read_operation(self, data: bytes) -> BatchOperation:
         statement = envelope.parse(data, size_max=1 << 20)
         statement.check(self.world.network)
         nonce = decode_operation(statement.payload).nonce
-        return Ordered(hashlib.sha256(data).digest(), statement.signer, nonce)
+        return BatchOperation(hashlib.sha256(data).digest(), statement.signer, nonce)
 
-    def _check_proof(self, member: Member, executed: Executed) -> None:
+    def _check_proof(self, member: SimulatedMember, executed: BatchToStore) -> None:
         """Check S3: q members of the committee signed COMMITs for exactly this batch,
         in one view.
         """
@@ -338,7 +340,7 @@ class Judge:
             return
         self._promises.on_executed(member, executed.position, *views.pop(), executed.digest)
 
-    def _check_stable(self, member: Member, row: Persist) -> None:
+    def _check_stable(self, member: SimulatedMember, row: Persist) -> None:
         certificate = Certificate.decode(row.data, self.world.network, size_max=1 << 20)
         checkpoint = schema.decode(certificate.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
         known = self._stable.setdefault(checkpoint.seq, certificate.payload)
@@ -350,7 +352,7 @@ class Judge:
         ):
             self._report("S5 stable checkpoints agree", member, f"no quorum at {row.seq}")
 
-    def _check_view(self, member: Member, row: Persist) -> None:
+    def _check_view(self, member: SimulatedMember, row: Persist) -> None:
         """Check that a view began with the VIEW-CHANGEs of q members, and that q members certified
         the base of each (the position that it claims as executed).
         """
@@ -369,7 +371,7 @@ class Judge:
                 detail = f"view {row.view} on a false base at {change.base}"
                 self._report("S2 a view begins with q VIEW-CHANGEs", member, detail)
 
-    def _check_entered(self, member: Member, row: Persist) -> None:
+    def _check_entered(self, member: SimulatedMember, row: Persist) -> None:
         """Check that a member entered an epoch with a valid certificate of the previous epoch's
         end.
         """
@@ -386,7 +388,7 @@ class Judge:
 
     # --- bounds and rest ----------------------------------------------------------------------
 
-    def _check_bounds(self, member: Member) -> None:
+    def _check_bounds(self, member: SimulatedMember) -> None:
         """Check that a member's slots, vote log rows and pending operations stay bounded (L4)."""
         core = member.core
         window = core.checkpoints.window
@@ -401,7 +403,7 @@ class Judge:
             detail = f"{slots} slots, {rows} rows, {len(core.pool)} operations"
             self._report("L4 everything is bounded", member, detail)
 
-    def _note_view(self, member: Member) -> None:
+    def _note_view(self, member: SimulatedMember) -> None:
         view = (member.core.committee.epoch, member.core.view)
         if self._views.get(member.id, (0, 0)) != view:
             if view > max(self._views.values(), default=(0, 0)):
@@ -443,7 +445,7 @@ class Judge:
         """Run the final checks: those that need the whole history, and liveness if `needs_rest`."""
         if self.violations:
             return
-        history = History("canonical", self.world.committee.id, self.entries)
+        history = CommitteeHistory("canonical", self.world.committee.id, self.entries)
         for check in (check_chain, check_deposits, check_auctions, check_results):
             self.violations += check(history)
         self.violations += check_slashes(history, self.liars)
@@ -453,7 +455,7 @@ class Judge:
                 self._report("a light client follows the epochs", member, problem)
         unrest = self._find_unrest() if needs_rest and not self.violations else None
         if unrest is not None:
-            self.violations.append(Violation(unrest[0], "healed", unrest[1]))
+            self.violations.append(InvariantViolation(unrest[0], "healed", unrest[1]))
         for violation in self.violations:
             self.world.trace(f"VIOLATION {violation}")
 
@@ -478,6 +480,6 @@ class Judge:
         found = self.world.instances.get(key)
         return found[0].name if found else key.hex()[:8]
 
-    def _report(self, invariant: str, member: Member, detail: str) -> None:
-        self.violations.append(Violation(invariant, member.name, detail))
+    def _report(self, invariant: str, member: SimulatedMember, detail: str) -> None:
+        self.violations.append(InvariantViolation(invariant, member.name, detail))
         self.world.trace(f"VIOLATION {invariant} ({member.name}): {detail}")

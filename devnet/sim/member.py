@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from crdt.facts import EpochBegan
 from devnet.sim.byzantine import Sender
-from devnet.sim.disk import Disk, DiskFull
+from devnet.sim.disk import DiskFull, MemberDisk
 from devnet.sim.plan import BEFORE_LOAD
 from identity import schema
 from identity.certificate import Certificate
@@ -35,8 +35,8 @@ from protocols.pbft.core import Core
 from protocols.pbft.trail import Trail
 from protocols.router import Router, Seat, pack_votes
 from protocols.step import (
+    BatchToStore,
     Certified,
-    Executed,
     History,
     Persist,
     Send,
@@ -58,7 +58,7 @@ LEDGER_SYNC_MS = 20
 """The delay after which all batches that are not yet synced are synced together."""
 
 
-class Member:
+class SimulatedMember:
     """A member's process and its disk. `id` distinguishes twins: two processes with the same
     key."""
 
@@ -72,7 +72,7 @@ class Member:
         self.name = name
         self.public = key.public
         self.is_honest = honest
-        self.disk = Disk()
+        self.disk = MemberDisk()
         self.sender = Sender(world, self)
         self.skew_ms = self._timer_skew_ms = 0
         self.is_up = False
@@ -353,7 +353,7 @@ class Member:
         self.lose_power()
 
     def _report(self, event: History) -> None:
-        if isinstance(event, Executed):
+        if isinstance(event, BatchToStore):
             self.world.judge.on_executed(self, event)
         elif isinstance(event, Transferred):
             self.world.note_fault(None, "state_transferred")

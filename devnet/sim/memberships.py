@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from crdt.facts import EpochBegan
 from devnet.sim.clients import Client
-from devnet.sim.plan import Change
+from devnet.sim.plan import MembershipChange
 from identity.errors import EconodeError, InvalidBytes
 from protocols.ledger.operations.members import TakePlace, VoteMember
 from protocols.ledger.operations.operation import Accuse, AnyBody, JoinCommittee, LeaveCommittee
@@ -24,7 +24,7 @@ from protocols.pbft.submitter import RESEND_MS, pack_submits
 from protocols.step import Equivocation
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
+    from devnet.sim.member import SimulatedMember
     from devnet.sim.world import World
 
 JOIN_BOND = 20_000
@@ -35,7 +35,7 @@ TAKE_PAUSES_MS = (1_000, 5_000, 20_000)
 class Owner(Client):
     """A member's owner: a client that signs operations with the member's key, in order."""
 
-    def __init__(self, world: World, id_: int, member: Member) -> None:
+    def __init__(self, world: World, id_: int, member: SimulatedMember) -> None:
         super().__init__(world, id_, member.key)
         # Send under a client's identity, so that members do not take these messages as a sign that
         # the owner's own process is running.
@@ -55,7 +55,7 @@ class Owner(Client):
                 world.at(change.at_ms, self.ask, body)
         world.at(RESEND_MS + self.id % 7, self._on_resend)
 
-    def _vote(self, change: Change) -> None:
+    def _vote(self, change: MembershipChange) -> None:
         world = self.world
         node = change.node
         member = world.foundation.keys[node].public
@@ -81,7 +81,7 @@ class Owner(Client):
                 self.world.send_from_client(self, message)
 
 
-class Owners:
+class MemberOwners:
     """The owners of all members that join, leave, vote or accuse in the simulation's plan."""
 
     def __init__(self, world: World, first_id: int) -> None:
@@ -98,7 +98,7 @@ class Owners:
     def list_clients(self) -> list[Owner]:
         return list(self._by_key.values())
 
-    def on_evidence(self, member: Member, evidence: Equivocation) -> None:
+    def on_evidence(self, member: SimulatedMember, evidence: Equivocation) -> None:
         """Have the owner of `member` accuse the signer of two contradictory statements, unless that
         signer was accused before."""
         first = evidence.first.data
@@ -116,7 +116,7 @@ class Owners:
             owner.ask(Accuse(first, second))
 
 
-def check_light(member: Member, now_ms: int) -> str | None:
+def check_light(member: SimulatedMember, now_ms: int) -> str | None:
     """Check that a light client, using certificates alone, gets from the genesis to the last epoch
     in this member's ledger. Returns the problem, or None."""
     ends: list[light.EpochEnd] = []

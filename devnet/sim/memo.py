@@ -22,11 +22,10 @@ from identity.envelope import Context, Statement
 from identity.errors import InvalidSignature
 from identity.keys import PrivateKey
 from protocols import router
-from protocols.messages import Hop, Propose
-from protocols.messages import Statement as Payload
+from protocols.messages import Hop, Propose, SignedPayload
 from protocols.router import AnyHop
 
-_REMEMBERED: tuple[type, ...] = (Payload, Head, Header, Fact, Propose)
+_REMEMBERED: tuple[type, ...] = (SignedPayload, Head, Header, Fact, Propose)
 """The structs whose encodings are cached, since several members encode the same values. All are
 frozen and hashable.
 """
@@ -44,7 +43,7 @@ class SimKey(PrivateKey):
         return hashlib.sha512(self.seed + message).digest()
 
 
-class Memory:
+class SimulationCaches:
     """The caches that all members of one simulation share."""
 
     def __init__(self) -> None:
@@ -65,19 +64,19 @@ class Memory:
 
 
 @contextmanager
-def quick_signatures() -> Iterator[Memory]:
+def quick_signatures() -> Iterator[SimulationCaches]:
     """Accept signatures of `SimKey` within the block, but cache nothing."""
-    memory = Memory()
+    memory = SimulationCaches()
     with patched([(keys, "verify", _make_verify(memory, keys.verify))]):
         yield memory
 
 
 @contextmanager
-def shortcuts() -> Iterator[Memory]:
+def shortcuts() -> Iterator[SimulationCaches]:
     """Use all caches and fast signatures within the block. They are patched into the whole process,
     so only one simulation may run in it at a time.
     """
-    memory = Memory()
+    memory = SimulationCaches()
     patches: list[tuple[Any, str, Any]] = [
         (envelope, "parse", _make_parse(memory, envelope.parse)),
         (envelope, "sign", _make_sign(memory, envelope.sign)),
@@ -107,7 +106,9 @@ def patched(patches: list[tuple[Any, str, Any]]) -> Iterator[None]:
             setattr(owner, name, value)
 
 
-def _make_parse(memory: Memory, original: Callable[..., Statement]) -> Callable[..., Statement]:
+def _make_parse(
+    memory: SimulationCaches, original: Callable[..., Statement]
+) -> Callable[..., Statement]:
     parsed = memory.parsed
 
     def parse(data: bytes, *, size_max: int) -> Statement:
@@ -119,7 +120,9 @@ def _make_parse(memory: Memory, original: Callable[..., Statement]) -> Callable[
     return parse
 
 
-def _make_sign(memory: Memory, original: Callable[..., Statement]) -> Callable[..., Statement]:
+def _make_sign(
+    memory: SimulationCaches, original: Callable[..., Statement]
+) -> Callable[..., Statement]:
     def sign(key: PrivateKey, context: Context, payload: bytes) -> Statement:
         statement = original(key, context, payload)
         memory.parsed[statement.data] = statement
@@ -129,7 +132,7 @@ def _make_sign(memory: Memory, original: Callable[..., Statement]) -> Callable[.
     return sign
 
 
-def _make_decode(memory: Memory, original: Callable[..., Any]) -> Callable[..., Any]:
+def _make_decode(memory: SimulationCaches, original: Callable[..., Any]) -> Callable[..., Any]:
     payloads = memory.payloads
 
     def decode[T](data: bytes, kind: type[T], *, size_max: int) -> T:
@@ -142,7 +145,7 @@ def _make_decode(memory: Memory, original: Callable[..., Any]) -> Callable[..., 
 
 
 def _make_encode(
-    memory: Memory, original: Callable[[msgspec.Struct], bytes]
+    memory: SimulationCaches, original: Callable[[msgspec.Struct], bytes]
 ) -> Callable[[msgspec.Struct], bytes]:
     encoded = memory.encoded
     kinds = memory.kinds
@@ -161,7 +164,7 @@ def _make_encode(
     return encode
 
 
-def _make_verify(memory: Memory, original: Callable[..., None]) -> Callable[..., None]:
+def _make_verify(memory: SimulationCaches, original: Callable[..., None]) -> Callable[..., None]:
     def verify(public: bytes, message: bytes, signature: bytes) -> None:
         seed = memory.seeds.get(public)
         if seed is None:
@@ -172,7 +175,7 @@ def _make_verify(memory: Memory, original: Callable[..., None]) -> Callable[...,
     return verify
 
 
-def _make_check(memory: Memory, original: Callable[..., None]) -> Callable[..., None]:
+def _make_check(memory: SimulationCaches, original: Callable[..., None]) -> Callable[..., None]:
     checked = memory.checked
 
     def check(self: Statement, network: bytes) -> None:
@@ -184,7 +187,7 @@ def _make_check(memory: Memory, original: Callable[..., None]) -> Callable[..., 
 
 
 def _make_encode_context(
-    memory: Memory, original: Callable[[Context], bytes]
+    memory: SimulationCaches, original: Callable[[Context], bytes]
 ) -> Callable[[Context], bytes]:
     contexts = memory.contexts
 
@@ -198,7 +201,7 @@ def _make_encode_context(
 
 
 def _make_decode_frame(
-    memory: Memory, original: Callable[[bytes], AnyHop]
+    memory: SimulationCaches, original: Callable[[bytes], AnyHop]
 ) -> Callable[[bytes], AnyHop]:
     frames = memory.frames
 
@@ -211,7 +214,9 @@ def _make_decode_frame(
     return decode_frame
 
 
-def _make_encode_frame(memory: Memory, original: Callable[[Hop], bytes]) -> Callable[[Hop], bytes]:
+def _make_encode_frame(
+    memory: SimulationCaches, original: Callable[[Hop], bytes]
+) -> Callable[[Hop], bytes]:
     frames = memory.frames
 
     def encode_frame(message: Hop) -> bytes:

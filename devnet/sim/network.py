@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from random import Random
 
-from devnet.sim.plan import Link
+from devnet.sim.plan import LinkConditions
 
 PPM = 1_000_000
 
@@ -12,12 +12,12 @@ Deliver = Callable[[int, int, bytes], None]
 """A function that delivers a frame: (source id, target id, frame)."""
 
 
-class Network:
+class SimulatedNetwork:
     """Carries frames between processes, which are named by id. `link` sets the delays and fault
     rates. Frames between two processes keep their order, unless a fault reorders them.
     """
 
-    def __init__(self, random: Random, link: Link, push: Callable[..., None]) -> None:
+    def __init__(self, random: Random, link: LinkConditions, push: Callable[..., None]) -> None:
         self.link = link
         self.extra = Counter[str]()
         """Temporary additions (bursts) to the usual faults: "loss" and "corrupt" in millionths of
@@ -31,7 +31,7 @@ class Network:
         self._last_ms: dict[tuple[int, int], int] = {}
         self._update()
 
-    def set_link(self, link: Link) -> None:
+    def set_link(self, link: LinkConditions) -> None:
         self.link = link
         self._update()
 

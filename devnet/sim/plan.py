@@ -82,7 +82,7 @@ SKEW_MS_MAX = 50
 JUMP_MS_MAX = 3_600_000
 
 
-class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class SimulatedFault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One fault from `at_ms` until `until_ms`. `nodes` are indexes of members, or `PRIMARY`; the
     meaning of `value` and `detail` depends on the kind (see `faults.py`)."""
 
@@ -94,7 +94,7 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     detail: str = ""
 
 
-class Byzantine(msgspec.Struct, frozen=True, omit_defaults=True):
+class ByzantineMember(msgspec.Struct, frozen=True, omit_defaults=True):
     """A member that violates the protocol."""
 
     node: int
@@ -106,7 +106,7 @@ class Byzantine(msgspec.Struct, frozen=True, omit_defaults=True):
     each."""
 
 
-class Change(msgspec.Struct, frozen=True):
+class MembershipChange(msgspec.Struct, frozen=True):
     """A membership change: `node` joins, leaves, is voted out (`remove`), or is replaced by the
     first spare node by vote. Nodes from index `n` on are spares: they follow the log from the
     start, and are members once they have joined."""
@@ -116,7 +116,7 @@ class Change(msgspec.Struct, frozen=True):
     kind: Literal["join", "leave", "remove", "replace"]
 
 
-class Link(msgspec.Struct, frozen=True, kw_only=True):
+class LinkConditions(msgspec.Struct, frozen=True, kw_only=True):
     """The delays and fault rates of all connections; rates are in millionths of the frames."""
 
     delay_ms: int = 1
@@ -127,12 +127,12 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     corrupt_ppm: int = 0
 
 
-HEALED_LINK = Link()
-SLOW_LINK = Link(delay_ms=200, jitter_ms=200)
+HEALED_LINK = LinkConditions()
+SLOW_LINK = LinkConditions(delay_ms=200, jitter_ms=200)
 """A slow network for the healed phase: timeouts must grow until they fit its delays."""
 
 
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
+class WorldPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that happens in a world, from start to end."""
 
     seed: int
@@ -141,8 +141,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     healed_ms: int = HEALED_MS
     healed_ms_max: int = HEALED_MS_MAX
     commits_min: int = COMMITS_MIN
-    link: Link = Link()
-    healed_link: Link = HEALED_LINK
+    link: LinkConditions = LinkConditions()
+    healed_link: LinkConditions = HEALED_LINK
     sync_ms: int = 0
     """The longest duration of a synced write; with 0, writes take no time."""
     skews_ms: tuple[int, ...] = ()
@@ -166,10 +166,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """A member that is behind by more batches than this fetches a whole state, and every checkpoint
     keeps a snapshot. With 0 the normal settings apply.
     """
-    byzantine: tuple[Byzantine, ...] = ()
-    faults: tuple[Fault, ...] = ()
+    byzantine: tuple[ByzantineMember, ...] = ()
+    faults: tuple[SimulatedFault, ...] = ()
     spares: int = 0
-    changes: tuple[Change, ...] = ()
+    changes: tuple[MembershipChange, ...] = ()
     tells_links: bool = False
     """Whether members are notified when another one's process ends or starts."""
     accuses: bool = False
@@ -199,12 +199,12 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         return len(self.faults) + len(self.byzantine)
 
 
-def make_plan(seed: int, n: int, *, safety_ms: int = SAFETY_MS) -> Plan:
+def make_plan(seed: int, n: int, *, safety_ms: int = SAFETY_MS) -> WorldPlan:
     """The plan of a seed for a committee of `n`; the same on every machine."""
     random = Random(seed * 1_000 + n)
     byzantine = _choose_byzantine(random, n)
     pipelines = random.random() < 0.15
-    plan = Plan(
+    plan = WorldPlan(
         seed=seed,
         n=n,
         safety_ms=safety_ms,
@@ -230,7 +230,7 @@ def make_plan(seed: int, n: int, *, safety_ms: int = SAFETY_MS) -> Plan:
     return _stop_in_order(Random(seed * 1_000 + n + SEEDS_MAX), plan)
 
 
-def _stop_in_order(random: Random, plan: Plan) -> Plan:
+def _stop_in_order(random: Random, plan: WorldPlan) -> WorldPlan:
     """In some plans, turn power losses into orderly stops, which the member knows of in advance."""
     if random.random() >= STOPPED_SHARE:
         return plan
@@ -245,12 +245,12 @@ def _stop_in_order(random: Random, plan: Plan) -> Plan:
     return msgspec.structs.replace(plan, faults=faults)
 
 
-def _send_away(random: Random, plan: Plan) -> Plan:
+def _send_away(random: Random, plan: WorldPlan) -> WorldPlan:
     """Add a fault that keeps one member down for long, so that after its restart it has to fetch a
     state in many small chunks.
     """
     honest = sorted(set(range(plan.n)) - {liar.node for liar in plan.byzantine})
-    away = Fault(
+    away = SimulatedFault(
         kind="power_loss",
         at_ms=random.choice((200, 5_000)),
         until_ms=random.randrange(plan.safety_ms // 2, plan.safety_ms),
@@ -273,28 +273,30 @@ def _send_away(random: Random, plan: Plan) -> Plan:
     )
 
 
-def _keep_unstable(random: Random, plan: Plan) -> Plan:
+def _keep_unstable(random: Random, plan: WorldPlan) -> WorldPlan:
     """Add faults that drop all checkpoint votes, and then cut everybody's power. Without stable
     checkpoints the members reach the limit of the positions that they may order.
     """
     everybody = tuple(range(plan.n + plan.spares))
     loss_ms = random.randrange(plan.safety_ms // 2, plan.safety_ms - 2_000)
     until_ms = loss_ms + random.choice((50, 1_000))
-    deaf = Fault(kind="deaf", at_ms=0, until_ms=until_ms, nodes=everybody, detail="checkpoint")
-    loss = Fault(
+    deaf = SimulatedFault(
+        kind="deaf", at_ms=0, until_ms=until_ms, nodes=everybody, detail="checkpoint"
+    )
+    loss = SimulatedFault(
         kind="power_loss", at_ms=loss_ms, until_ms=until_ms, nodes=everybody, detail="idle"
     )
     faults = tuple(sorted((*plan.faults, deaf, loss), key=lambda f: (f.at_ms, f.until_ms, f.kind)))
     return msgspec.structs.replace(plan, faults=faults, checkpoint_batches=5)
 
 
-def _interrupt_load(random: Random, plan: Plan, away: Fault) -> Fault:
+def _interrupt_load(random: Random, plan: WorldPlan, away: SimulatedFault) -> SimulatedFault:
     """Make a second power loss for the member that was `away`: it strikes when the member has
     fetched a state but not loaded it. The member restarts soon enough to be offered that state
     again.
     """
     until_ms = away.until_ms + random.choice((800, 1_500, 4_000))
-    return Fault(
+    return SimulatedFault(
         kind="power_loss",
         at_ms=away.until_ms + 1,
         until_ms=min(plan.safety_ms, until_ms),
@@ -303,7 +305,7 @@ def _interrupt_load(random: Random, plan: Plan, away: Fault) -> Fault:
     )
 
 
-def _hide_clients(random: Random, plan: Plan) -> Plan:
+def _hide_clients(random: Random, plan: WorldPlan) -> WorldPlan:
     """In some plans, let the paying clients reach only f+1 honest members.
 
     That is enough, since all others join a view change that f+1 members ask for. Plans with
@@ -316,7 +318,7 @@ def _hide_clients(random: Random, plan: Plan) -> Plan:
     return msgspec.structs.replace(plan, hearers=tuple(sorted(known)))
 
 
-def _change_members(random: Random, plan: Plan) -> Plan:
+def _change_members(random: Random, plan: WorldPlan) -> WorldPlan:
     """In some plans, let spare nodes join, members leave and offenders be expelled. Enough members
     stay to tolerate the liars.
     """
@@ -326,15 +328,17 @@ def _change_members(random: Random, plan: Plan) -> Plan:
     n = plan.n
     latest_ms = plan.safety_ms - 2_000
     spares = random.randint(1, 2)
-    changes = [Change(random.randrange(1_000, latest_ms), n + i, "join") for i in range(spares)]
+    changes = [
+        MembershipChange(random.randrange(1_000, latest_ms), n + i, "join") for i in range(spares)
+    ]
     if compute_faults(n - 1) >= len(plan.byzantine):
         goes = random.choice([*range(n), *range(n, n + spares)])
-        changes.append(Change(random.randrange(2_000, latest_ms), goes, "leave"))
+        changes.append(MembershipChange(random.randrange(2_000, latest_ms), goes, "leave"))
     changes.sort(key=lambda change: (change.at_ms, change.node))
     return msgspec.structs.replace(plan, spares=spares, changes=tuple(changes), accuses=accuses)
 
 
-def _vote(random: Random, plan: Plan) -> Plan:
+def _vote(random: Random, plan: WorldPlan) -> WorldPlan:
     """Add a vote that removes or replaces a member, unless the plan has other membership changes,
     tasks, clients that reach only some members, or fewer than four members."""
     if plan.n < 4 or plan.changes or plan.has_tasks or plan.hearers:
@@ -343,11 +347,13 @@ def _vote(random: Random, plan: Plan) -> Plan:
     kind: Literal["remove", "replace"] = (
         "remove" if is_safe and random.random() < 0.5 else "replace"
     )
-    change = Change(random.randrange(1_000, plan.safety_ms - 2_000), random.randrange(plan.n), kind)
+    change = MembershipChange(
+        random.randrange(1_000, plan.safety_ms - 2_000), random.randrange(plan.n), kind
+    )
     return msgspec.structs.replace(plan, spares=1, changes=(change,))
 
 
-def _choose_byzantine(random: Random, n: int) -> tuple[Byzantine, ...]:
+def _choose_byzantine(random: Random, n: int) -> tuple[ByzantineMember, ...]:
     f = compute_faults(n)
     count = random.choice((0, *range(1, f + 1), f)) if f else 0
     nodes = random.sample(range(n), count)
@@ -363,21 +369,23 @@ def _choose_byzantine(random: Random, n: int) -> tuple[Byzantine, ...]:
     return liars
 
 
-def _choose_liar(random: Random, node: int) -> Byzantine:
+def _choose_liar(random: Random, node: int) -> ByzantineMember:
     behaviour = random.choice((*BEHAVIOURS, "mutate", "mutate"))
     if behaviour != "mutate":
-        return Byzantine(node, behaviour)
+        return ByzantineMember(node, behaviour)
     habit = random.choice((None, None, *HABITS))
-    return Byzantine(node, behaviour, habit, random.random() < 0.5)
+    return ByzantineMember(node, behaviour, habit, random.random() < 0.5)
 
 
-def _choose_link(random: Random) -> Link:
+def _choose_link(random: Random) -> LinkConditions:
     """Draw the network's quality. Half of the time it only delays frames, so that the effects of
     the other faults show on their own.
     """
     if random.random() < 0.5:
-        return Link(delay_ms=random.choice((0, 1, 5)), jitter_ms=random.choice((0, 3, 10)))
-    return Link(
+        return LinkConditions(
+            delay_ms=random.choice((0, 1, 5)), jitter_ms=random.choice((0, 3, 10))
+        )
+    return LinkConditions(
         delay_ms=random.choice((1, 5, 40)),
         jitter_ms=random.choice((5, 20, 200)),
         loss_ppm=random.choice((0, 1_000, 20_000, 100_000)),
@@ -387,7 +395,9 @@ def _choose_link(random: Random) -> Link:
     )
 
 
-def _choose_faults(random: Random, n: int, safety_ms: int, liars: set[int]) -> tuple[Fault, ...]:
+def _choose_faults(
+    random: Random, n: int, safety_ms: int, liars: set[int]
+) -> tuple[SimulatedFault, ...]:
     """Draw a plan's faults. The members whose clocks jump and the `liars` are at most f
     together."""
     if random.random() < STORM_SHARE:
@@ -396,7 +406,7 @@ def _choose_faults(random: Random, n: int, safety_ms: int, liars: set[int]) -> t
     random.shuffle(jumpers)
     jumpers = jumpers[: max(0, compute_faults(n) - len(liars))]
     count = random.choice((0, 1, 2, 3, 5, FAULTS_MAX))
-    faults: list[Fault] = []
+    faults: list[SimulatedFault] = []
     for _ in range(count):
         at_ms = random.randrange(200, safety_ms - 100)
         if faults and random.random() < 0.5:
@@ -406,10 +416,10 @@ def _choose_faults(random: Random, n: int, safety_ms: int, liars: set[int]) -> t
     return tuple(sorted(faults, key=lambda fault: (fault.at_ms, fault.until_ms, fault.kind)))
 
 
-def _make_storm(random: Random, n: int, safety_ms: int) -> tuple[Fault, ...]:
+def _make_storm(random: Random, n: int, safety_ms: int) -> tuple[SimulatedFault, ...]:
     """Draw a series of faults that forces view changes: one primary after another is cut off, or
     its proposals do not get beyond one phase."""
-    faults: list[Fault] = []
+    faults: list[SimulatedFault] = []
     for at_ms in range(500, safety_ms - STORM_MS, STORM_MS):
         until_ms = at_ms + random.choice((1_000, 2_600, STORM_MS))
         kind: FaultKind = random.choice(("partition", "pause", "power_loss", "deaf", "deaf"))
@@ -421,19 +431,25 @@ def _make_storm(random: Random, n: int, safety_ms: int) -> tuple[Fault, ...]:
             spared = random.choice((-1, random.randrange(n)))
             nodes = tuple(node for node in range(n) if node != spared)
             detail = random.choice(("prepare", "odd_prepare", "commit", "propose", "new_view"))
-        faults.append(Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes, detail=detail))
+        faults.append(
+            SimulatedFault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes, detail=detail)
+        )
         if random.random() < 0.5:
             # Also drop the votes that certify executed batches. Otherwise VIEW-CHANGEs would have
             # hardly any prepared batches to carry over.
             everybody = tuple(range(n))
             until_ms = at_ms + STORM_MS
             faults.append(
-                Fault(kind="deaf", at_ms=at_ms, until_ms=until_ms, nodes=everybody, detail="head")
+                SimulatedFault(
+                    kind="deaf", at_ms=at_ms, until_ms=until_ms, nodes=everybody, detail="head"
+                )
             )
     return tuple(faults)
 
 
-def _choose_fault(random: Random, n: int, at_ms: int, safety_ms: int, jumpers: list[int]) -> Fault:
+def _choose_fault(
+    random: Random, n: int, at_ms: int, safety_ms: int, jumpers: list[int]
+) -> SimulatedFault:
     node = PRIMARY if random.random() < 0.4 else random.randrange(n)
     until_ms = min(safety_ms, at_ms + random.choice((50, 400, 1_500, 4_000, 10_000)))
     kinds: tuple[FaultKind, ...] = (
@@ -449,28 +465,34 @@ def _choose_fault(random: Random, n: int, at_ms: int, safety_ms: int, jumpers: l
             everyone = random.random() < 0.3
             nodes = tuple(range(n)) if everyone else (node,)
             detail: str = random.choice(POWER_LOSSES)
-            return Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes, detail=detail)
+            return SimulatedFault(
+                kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes, detail=detail
+            )
         case "cut" | "link_drop":
             other = random.randrange(n)
             nodes = random.choice(((node, other), (other, node)))
-            return Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes)
+            return SimulatedFault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes)
         case "partition":
             size = random.randrange(1, max(2, n))
             nodes = tuple(sorted(random.sample(range(n), size)))
             if random.random() < 0.4:
                 nodes = (PRIMARY,)
-            return Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes)
+            return SimulatedFault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes)
         case "clock_jump":
             value = random.choice((-JUMP_MS_MAX, -5_000, 5_000, JUMP_MS_MAX))
             # Not PRIMARY: at most f members may lie or have bad clocks.
             node = random.choice(jumpers)
-            return Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=(node,), value=value)
+            return SimulatedFault(
+                kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=(node,), value=value
+            )
         case "deaf":
             size = random.choice((1, n, random.randrange(1, n + 1)))
             nodes = tuple(sorted(random.sample(range(n), size)))
             lost = random.choice(LOST_KINDS)
-            return Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes, detail=lost)
+            return SimulatedFault(
+                kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=nodes, detail=lost
+            )
         case "loss_burst" | "corrupt_burst" | "delay_burst":
             value = random.choice((20_000, 100_000, 400_000))
-            return Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, value=value)
-    return Fault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=(node,))
+            return SimulatedFault(kind=kind, at_ms=at_ms, until_ms=until_ms, value=value)
+    return SimulatedFault(kind=kind, at_ms=at_ms, until_ms=until_ms, nodes=(node,))

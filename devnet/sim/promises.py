@@ -25,10 +25,10 @@ from protocols.messages import (
 )
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
-    from devnet.sim.statements import Slot
+    from devnet.sim.member import SimulatedMember
+    from devnet.sim.statements import SigningSlot
 
-Report = Callable[[str, "Member", str], None]
+Report = Callable[[str, "SimulatedMember", str], None]
 FindEnd = Callable[[int], int | None]
 """A function that gives the position that ended an epoch, or None if it has not ended."""
 
@@ -52,7 +52,7 @@ class Promises:
         """
         self._announced: dict[tuple[bytes, int, int], dict[int, bytes]] = {}
 
-    def on_statement(self, member: Member, slot: Slot, digest: bytes) -> None:
+    def on_statement(self, member: SimulatedMember, slot: SigningSlot, digest: bytes) -> None:
         """Check one signed statement. For one without a digest field, `digest` is its whole
         payload."""
         epoch, view, position = slot.place
@@ -79,7 +79,7 @@ class Promises:
                     self._report("S2 a primary proposes what its NEW-VIEW says", member, detail)
 
     def on_executed(
-        self, member: Member, position: int, epoch: int, view: int, digest: bytes
+        self, member: SimulatedMember, position: int, epoch: int, view: int, digest: bytes
     ) -> None:
         """Record an executed batch. `epoch` and `view` are those of the COMMITs that prove it."""
         known = self._executed.get((epoch, position))
@@ -87,7 +87,7 @@ class Promises:
             self._executed[epoch, position] = (view, digest)
             self._compare(member, epoch, position)
 
-    def _compare(self, member: Member, epoch: int, position: int) -> None:
+    def _compare(self, member: SimulatedMember, epoch: int, position: int) -> None:
         """Check that no honest member voted, in a later view, for another batch than the one that
         was executed at this position.
         """
@@ -102,7 +102,7 @@ class Promises:
                 self._report("S1 one digest per position", member, detail)
                 return
 
-    def _check_view_change(self, member: Member, epoch: int, payload: bytes) -> None:
+    def _check_view_change(self, member: SimulatedMember, epoch: int, payload: bytes) -> None:
         """Check that a VIEW-CHANGE hides nothing that its signer has sent a COMMIT for.
 
         For each such position above its base (the last position that it proves executed), it must

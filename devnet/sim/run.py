@@ -16,14 +16,14 @@ from typing import Any, Literal
 
 import msgspec
 
-from devnet.sim.memo import Memory, patched, quick_signatures, shortcuts
-from devnet.sim.plan import Byzantine, Fault, Plan, make_plan
+from devnet.sim.memo import SimulationCaches, patched, quick_signatures, shortcuts
+from devnet.sim.plan import ByzantineMember, SimulatedFault, WorldPlan, make_plan
 from devnet.sim.world import World, run_plan
 from protocols import state_tree
 from protocols.pbft import core
 
 Shortcut = Literal["all", "signatures", "none"]
-_SHORTCUTS: dict[Shortcut, Callable[[], AbstractContextManager[Memory | None]]] = {
+_SHORTCUTS: dict[Shortcut, Callable[[], AbstractContextManager[SimulationCaches | None]]] = {
     "all": shortcuts,
     "signatures": quick_signatures,
     "none": nullcontext,
@@ -47,25 +47,25 @@ class SeedResult(msgspec.Struct, frozen=True, kw_only=True):
     faults: dict[str, int]
 
 
-class Failure(msgspec.Struct, frozen=True, kw_only=True):
+class FailedSeed(msgspec.Struct, frozen=True, kw_only=True):
     """A seed that failed, and how to reproduce it. `faults` are those left after shrinking."""
 
     seed: int
     n: int
     violations: tuple[str, ...]
     replay: str
-    faults: tuple[Fault, ...]
-    byzantine: tuple[Byzantine, ...]
+    faults: tuple[SimulatedFault, ...]
+    byzantine: tuple[ByzantineMember, ...]
 
 
-class RunReport(msgspec.Struct, frozen=True, kw_only=True):
+class SimulationReport(msgspec.Struct, frozen=True, kw_only=True):
     """The result of `econode sim run`."""
 
     nodes: int
     seeds: int
     first_seed: int
     violations: int
-    failures: tuple[Failure, ...]
+    failures: tuple[FailedSeed, ...]
     sim_seconds: float
     seconds: float
     """The wall-clock time of the whole run, on `jobs` processes."""
@@ -93,7 +93,9 @@ def run_seed(seed: int, n: int) -> SeedResult:
     return summarise(run_world(make_plan(seed, n)))
 
 
-def run_world(plan: Plan, *, shortcut: Shortcut = "all", lines: list[str] | None = None) -> World:
+def run_world(
+    plan: WorldPlan, *, shortcut: Shortcut = "all", lines: list[str] | None = None
+) -> World:
     """Run a plan, and return the simulated world after its end. `lines` receives the readable
     trace.
 
@@ -127,7 +129,7 @@ def summarise(world: World) -> SeedResult:
 
 def run_seeds(
     first: int, count: int, n: int, jobs: int, on_done: Callable[[SeedResult], None]
-) -> RunReport:
+) -> SimulationReport:
     """Run `count` seeds on `jobs` processes; `on_done` receives each result, in order."""
     began = time.monotonic()
     results: list[SeedResult] = []
@@ -186,7 +188,7 @@ def _run_chunk(chunk: tuple[range, int]) -> tuple[list[SeedResult], float]:
 
 def _make_report(
     results: list[SeedResult], n: int, first: int, jobs: int, seconds: float, busy_s: float
-) -> RunReport:
+) -> SimulationReport:
     everything = hashlib.blake2b(digest_size=16)
     kinds: Counter[str] = Counter()
     for result in results:
@@ -194,7 +196,7 @@ def _make_report(
         kinds.update(result.faults)
     failed = [result for result in results if result.violations]
     sim_seconds = sum(result.sim_ms for result in results) / 1000
-    return RunReport(
+    return SimulationReport(
         nodes=n,
         seeds=len(results),
         first_seed=first,
@@ -224,11 +226,11 @@ FAILURES_SHRUNK = 3
 """The most failing seeds that are shrunk, since each takes up to hundreds of runs."""
 
 
-def _make_failure(result: SeedResult, n: int, *, shrinks: bool) -> Failure:
+def _make_failure(result: SeedResult, n: int, *, shrinks: bool) -> FailedSeed:
     plan = make_plan(result.seed, n)
     if shrinks:
         plan = shrink(plan)
-    return Failure(
+    return FailedSeed(
         seed=result.seed,
         n=n,
         violations=result.violations,
@@ -238,7 +240,7 @@ def _make_failure(result: SeedResult, n: int, *, shrinks: bool) -> Failure:
     )
 
 
-def shrink(plan: Plan, *, is_failing: Callable[[Plan], bool] | None = None) -> Plan:
+def shrink(plan: WorldPlan, *, is_failing: Callable[[WorldPlan], bool] | None = None) -> WorldPlan:
     """Remove faults and liars from a failing plan, as long as it still violates the
     same invariant.
     """
@@ -247,7 +249,7 @@ def shrink(plan: Plan, *, is_failing: Callable[[Plan], bool] | None = None) -> P
         if wanted is None:
             return plan
 
-        def is_failing(candidate: Plan) -> bool:
+        def is_failing(candidate: WorldPlan) -> bool:
             return _name_breach(candidate) == wanted
 
     changed = True
@@ -261,7 +263,7 @@ def shrink(plan: Plan, *, is_failing: Callable[[Plan], bool] | None = None) -> P
     return plan
 
 
-def _list_smaller(plan: Plan) -> Iterator[Plan]:
+def _list_smaller(plan: WorldPlan) -> Iterator[WorldPlan]:
     for index in range(len(plan.faults)):
         rest = plan.faults[:index] + plan.faults[index + 1 :]
         yield msgspec.structs.replace(plan, faults=rest)
@@ -279,6 +281,6 @@ def _list_smaller(plan: Plan) -> Iterator[Plan]:
         yield msgspec.structs.replace(plan, sync_ms=0)
 
 
-def _name_breach(plan: Plan) -> str | None:
+def _name_breach(plan: WorldPlan) -> str | None:
     violations = run_world(plan).judge.violations
     return violations[0].invariant if violations else None

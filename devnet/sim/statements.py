@@ -26,7 +26,7 @@ TYPES: dict[str, Any] = {**VOTE_TYPES, VIEW_CHANGE_KIND: ViewChange, NEW_VIEW_KI
 
 
 @dataclass(frozen=True, slots=True)
-class Slot:
+class SigningSlot:
     """A point in the protocol for which a key may sign only one digest. `place` is (epoch, view,
     position), with 0 for a part that the statement lacks."""
 
@@ -47,7 +47,7 @@ def list_statements(message: Hop) -> tuple[bytes, ...]:
     return ()
 
 
-def read_slot(data: bytes, signer: bytes) -> tuple[Slot, bytes] | None:
+def read_slot(data: bytes, signer: bytes) -> tuple[SigningSlot, bytes] | None:
     """The slot and digest of a statement by `signer`; None if another key signed it, or `data` is
     no consensus statement."""
     try:
@@ -60,7 +60,7 @@ def read_slot(data: bytes, signer: bytes) -> tuple[Slot, bytes] | None:
         return None
     view = getattr(said, "view", 0)
     position = getattr(said, "seq", getattr(said, "position", 0))
-    slot = Slot(signer, statement.kind, (statement.epoch, view, position))
+    slot = SigningSlot(signer, statement.kind, (statement.epoch, view, position))
     for name in ("digest", "hash"):
         digest = getattr(said, name, None)
         if digest is not None:

@@ -14,12 +14,12 @@ from typing import Annotated, Any
 
 import msgspec
 
-from devnet.invariants import Violation
+from devnet.invariants import InvariantViolation
 from devnet.sim.byzantine import Sender
 from devnet.sim.foundation import make_foundation
-from devnet.sim.member import Member
-from devnet.sim.memo import Memory, patched, shortcuts
-from devnet.sim.plan import LOST_KINDS, Byzantine, LostKind, Plan
+from devnet.sim.member import SimulatedMember
+from devnet.sim.memo import SimulationCaches, patched, shortcuts
+from devnet.sim.plan import LOST_KINDS, ByzantineMember, LostKind, WorldPlan
 from devnet.sim.run import map_in_processes
 from devnet.sim.world import World
 from identity.errors import EconodeError
@@ -63,7 +63,7 @@ class Lost(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     processes: Annotated[tuple[Process, ...], msgspec.Meta(max_length=64)]
 
 
-class Round(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+class TwinsRound(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """One round of a scenario. In round number N, `leader` is the primary of view N.
 
     Processes reach only those in their own group; a process in no group receives nothing.
@@ -74,7 +74,7 @@ class Round(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaul
     lost: Annotated[tuple[Lost, ...], msgspec.Meta(max_length=16)] = ()
 
 
-class Scenario(
+class TwinsScenario(
     msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True
 ):
     """One scenario with `n` members, of which `twins` run twice. `seed` decides only the delays."""
@@ -84,7 +84,7 @@ class Scenario(
     pipelines: bool = False
     """Whether a primary makes another proposal while one is pending."""
     twins: Annotated[tuple[Index, ...], msgspec.Meta(max_length=10)]
-    rounds: Annotated[tuple[Round, ...], msgspec.Meta(max_length=64)]
+    rounds: Annotated[tuple[TwinsRound, ...], msgspec.Meta(max_length=64)]
 
     def check(self) -> None:
         """Raise InvalidScenario unless all members exist and at most f have twins."""
@@ -102,14 +102,14 @@ class Scenario(
 class ScenarioFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The file that `econode sim twins --write` writes and `--read` reads."""
 
-    scenarios: tuple[Scenario, ...]
+    scenarios: tuple[TwinsScenario, ...]
     format: Annotated[int, msgspec.Meta(ge=1, le=1)] = 1
 
 
 class ScenarioResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of one scenario; `commits` counts batches after healing."""
 
-    scenario: Scenario
+    scenario: TwinsScenario
     violations: tuple[str, ...]
     commits: int
     view_changes: int
@@ -151,11 +151,11 @@ class LedCommittee(Committee):
 class _GroupSender(Sender):
     """Lets a process receive only from its group in the current round."""
 
-    def __init__(self, world: TwinsWorld, member: Member) -> None:
+    def __init__(self, world: TwinsWorld, member: SimulatedMember) -> None:
         super().__init__(world, member)
         self._groups = world
 
-    def hears(self, source: Member) -> bool:
+    def hears(self, source: SimulatedMember) -> bool:
         return self._groups.are_linked(source, self._member)
 
 
@@ -163,19 +163,22 @@ class TwinsWorld(World):
     """The world of one scenario, without other faults."""
 
     def __init__(
-        self, scenario: Scenario, memory: Memory | None, lines: list[str] | None = None
+        self,
+        scenario: TwinsScenario,
+        memory: SimulationCaches | None,
+        lines: list[str] | None = None,
     ) -> None:
         self._groups = [
             {_get_id(process): number for number, group in enumerate(r.groups) for process in group}
             for r in scenario.rounds
         ]
         self._rounds = scenario.rounds
-        plan = Plan(
+        plan = WorldPlan(
             seed=scenario.seed,
             n=scenario.n,
             safety_ms=ROUND_MS * len(scenario.rounds),
             operation_pause_ms=OPERATION_PAUSE_MS,
-            byzantine=tuple(Byzantine(node, "twins") for node in scenario.twins),
+            byzantine=tuple(ByzantineMember(node, "twins") for node in scenario.twins),
         )
         usual = make_foundation(scenario.n).committee
         leaders = tuple(r.leader for r in scenario.rounds)
@@ -190,7 +193,7 @@ class TwinsWorld(World):
         for lost in self._rounds[number].lost:
             self.deafness.add(lost.kind, [_get_id(process) for process in lost.processes], 1)
 
-    def are_linked(self, source: Member, target: Member) -> bool:
+    def are_linked(self, source: SimulatedMember, target: SimulatedMember) -> bool:
         """Whether a message that `source` sends now reaches `target`."""
         number = self.now_ms // ROUND_MS
         if self.is_healed or number >= len(self._groups):
@@ -213,7 +216,9 @@ class TwinsWorld(World):
             end_ms += STEP_MS
             if end_ms > self.plan.safety_ms + HEALED_MS_MAX:
                 detail = f"nothing new in {HEALED_MS_MAX // 1000} s of a healed network"
-                self.judge.violations.append(Violation("L1 a commit once healed", "all", detail))
+                self.judge.violations.append(
+                    InvariantViolation("L1 a commit once healed", "all", detail)
+                )
                 return
             self.run_until(end_ms)
         self.judge.finish(needs_rest=False)
@@ -223,7 +228,7 @@ class TwinsWorld(World):
         return min(reached) > self.judge.healed_at
 
 
-def make_scenario(number: int, n: int | None = None) -> Scenario:
+def make_scenario(number: int, n: int | None = None) -> TwinsScenario:
     """The scenario with this number; the same on every machine."""
     random = Random(number)
     size = n if n is not None else random.choice(SIZES)
@@ -233,24 +238,24 @@ def make_scenario(number: int, n: int | None = None) -> Scenario:
     pipelines = random.random() < PIPELINES_SHARE
     if random.random() < APART_SHARE:
         rounds = _tell_apart(random, size, twins, processes)
-        return Scenario(seed=number, n=size, twins=twins, rounds=rounds, pipelines=pipelines)
+        return TwinsScenario(seed=number, n=size, twins=twins, rounds=rounds, pipelines=pipelines)
     # Mostly choose twins as primaries: their two processes then make conflicting proposals.
     leaders = [*range(size), *(twins * size)]
     all_along = _lose(random, processes, LOST_ALL_ALONG) if random.random() < 0.3 else ()
     rounds = tuple(
-        Round(
+        TwinsRound(
             random.choice(leaders),
             _cut(random, processes),
             all_along + (_lose(random, processes, LOST_KINDS) if random.random() < 0.4 else ()),
         )
         for _ in range(random.randint(1, ROUNDS_MAX))
     )
-    return Scenario(seed=number, n=size, twins=twins, rounds=rounds, pipelines=pipelines)
+    return TwinsScenario(seed=number, n=size, twins=twins, rounds=rounds, pipelines=pipelines)
 
 
 def _tell_apart(
     random: Random, n: int, twins: tuple[int, ...], processes: list[str]
-) -> tuple[Round, ...]:
+) -> tuple[TwinsRound, ...]:
     """Make rounds in which one honest process alternately receives more votes than the others and
     is cut off. A view change then has to choose between prepared certificates of several views.
     """
@@ -273,11 +278,11 @@ def _tell_apart(
         (apart, (no_heads, Lost("commit", others))),
         (together, (no_heads,)),
     )
-    rounds: list[Round] = []
+    rounds: list[TwinsRound] = []
     for number in range(random.randint(2, ROUNDS_MAX)):
         is_usual = random.random() < USUAL_SHARE
         groups, lost = usual[number % len(usual)] if is_usual else random.choice(unusual)
-        rounds.append(Round(random.randrange(n), groups, lost))
+        rounds.append(TwinsRound(random.randrange(n), groups, lost))
     return tuple(rounds)
 
 
@@ -296,7 +301,7 @@ def _lose(random: Random, processes: list[str], kinds: Sequence[LostKind]) -> tu
     return (Lost(kind, tuple(process for process in processes if random.random() < 0.5)),)
 
 
-def run_scenario(scenario: Scenario, lines: list[str] | None = None) -> ScenarioResult:
+def run_scenario(scenario: TwinsScenario, lines: list[str] | None = None) -> ScenarioResult:
     scenario.check()
     changed: list[tuple[Any, str, Any]] = [(view_change, "TIMEOUT_MS", TIMEOUT_MS)]
     if scenario.pipelines:
@@ -316,7 +321,7 @@ def run_scenario(scenario: Scenario, lines: list[str] | None = None) -> Scenario
 
 
 def run_scenarios(
-    scenarios: Iterator[Scenario], jobs: int, on_done: Callable[[ScenarioResult], None]
+    scenarios: Iterator[TwinsScenario], jobs: int, on_done: Callable[[ScenarioResult], None]
 ) -> TwinsReport:
     """Run scenarios on `jobs` processes; `on_done` receives each result, in order."""
     count = commits = view_changes = sim_ms = failed = 0
@@ -346,12 +351,12 @@ def run_scenarios(
     )
 
 
-def _run_chunk(scenarios: list[Scenario]) -> list[ScenarioResult]:
+def _run_chunk(scenarios: list[TwinsScenario]) -> list[ScenarioResult]:
     return [run_scenario(scenario) for scenario in scenarios]
 
 
-def _split(scenarios: Iterator[Scenario]) -> Iterator[list[Scenario]]:
-    chunk: list[Scenario] = []
+def _split(scenarios: Iterator[TwinsScenario]) -> Iterator[list[TwinsScenario]]:
+    chunk: list[TwinsScenario] = []
     for scenario in scenarios:
         chunk.append(scenario)
         if len(chunk) == CHUNK_SCENARIOS:
@@ -361,7 +366,7 @@ def _split(scenarios: Iterator[Scenario]) -> Iterator[list[Scenario]]:
         yield chunk
 
 
-def load_scenarios(text: bytes) -> tuple[Scenario, ...]:
+def load_scenarios(text: bytes) -> tuple[TwinsScenario, ...]:
     """The scenarios in a file. Raises InvalidScenario."""
     if len(text) > FILE_BYTES_MAX:
         raise InvalidScenario(f"larger than {FILE_BYTES_MAX} bytes")
@@ -377,7 +382,7 @@ def load_scenarios(text: bytes) -> tuple[Scenario, ...]:
     return scenarios
 
 
-def dump_scenarios(scenarios: tuple[Scenario, ...]) -> bytes:
+def dump_scenarios(scenarios: tuple[TwinsScenario, ...]) -> bytes:
     return msgspec.json.format(msgspec.json.encode(ScenarioFile(scenarios))) + b"\n"
 
 

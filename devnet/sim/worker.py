@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING
 from devnet.sim.foundation import CAPABILITY, VOTED, VOTES
 from protocols.agents.answering import list_answering
 from protocols.agents.due_work import list_work
-from protocols.agents.findings import Findings, Output
+from protocols.agents.findings import Findings, HeldOutput
 from protocols.agents.plan import Planner
 from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.ledger.operations.operation import AnyBody, Operation
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.submitter import RESEND_MS, Submitter, pack_submits
 from protocols.step import Send
 
 if TYPE_CHECKING:
-    from devnet.sim.member import Member
+    from devnet.sim.member import SimulatedMember
     from devnet.sim.world import World
 
 OUTPUT_BYTES = 64
@@ -28,10 +28,10 @@ LIE_SHARE_MAX = 3
 """In one of this many seeds, Byzantine members also lie about the results of tasks."""
 
 
-class Worker:
+class SimulatedWorker:
     """Bids for tasks, runs and checks them, and sends inventories, on behalf of one member."""
 
-    def __init__(self, world: World, member: Member) -> None:
+    def __init__(self, world: World, member: SimulatedMember) -> None:
         self._world = world
         self._member = member
         secret = hashlib.sha256(b"sim/secret" + member.key.seed).digest()
@@ -80,9 +80,9 @@ class Worker:
                 self._pending.append(request.operation)
                 self._submit([request])
 
-    def _run(self, blob: bytes) -> Output:
+    def _run(self, blob: bytes) -> HeldOutput:
         lie = self._member.public if self._lies else b""
-        return Output(hashlib.sha256(b"sim/output" + blob + lie).digest(), OUTPUT_BYTES)
+        return HeldOutput(hashlib.sha256(b"sim/output" + blob + lie).digest(), OUTPUT_BYTES)
 
     def _vote(self, blob: bytes) -> bytes:
         """This member's answers in a vote on the input `blob`; a liar gives the opposite
@@ -102,7 +102,7 @@ class Worker:
             self._submitter = Submitter(self._world.committee, member.key, next_nonce)
         return self._submitter
 
-    def _submit(self, requests: list[Request]) -> None:
+    def _submit(self, requests: list[VerifiedOperation]) -> None:
         member = self._member
         committee = self._world.committee.id
         step = member.seat.on_own_requests(requests, member.read_timer_ms())

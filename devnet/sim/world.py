@@ -13,7 +13,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from devnet.invariants import Violation
+from devnet.invariants import InvariantViolation
 from devnet.sim.byzantine import make_sender
 from devnet.sim.clients import Client, TaskClient
 from devnet.sim.connections import Connections
@@ -21,13 +21,13 @@ from devnet.sim.deafness import Deafness
 from devnet.sim.describe import describe_frame
 from devnet.sim.faults import schedule_faults
 from devnet.sim.foundation import Foundation, make_foundation
-from devnet.sim.judge import Judge
-from devnet.sim.member import Member
-from devnet.sim.memberships import Owners
-from devnet.sim.memo import Memory
-from devnet.sim.network import Network
-from devnet.sim.plan import Plan
-from devnet.sim.worker import Worker
+from devnet.sim.judge import MemberJudge
+from devnet.sim.member import SimulatedMember
+from devnet.sim.memberships import MemberOwners
+from devnet.sim.memo import SimulationCaches
+from devnet.sim.network import SimulatedNetwork
+from devnet.sim.plan import WorldPlan
+from devnet.sim.worker import SimulatedWorker
 from protocols import router
 from protocols.messages import Hop
 from protocols.pbft.committee import Committee
@@ -48,8 +48,8 @@ class World:
 
     def __init__(
         self,
-        plan: Plan,
-        memory: Memory | None,
+        plan: WorldPlan,
+        memory: SimulationCaches | None,
         lines: list[str] | None = None,
         committee: Committee | None = None,
     ) -> None:
@@ -74,14 +74,14 @@ class World:
         self._hash = hashlib.blake2b(digest_size=16)
         self.deafness = Deafness()
         self.connections = Connections(self)
-        self.links = Network(Random(plan.seed ^ 0x5EED), plan.link, self._push_frame)
+        self.links = SimulatedNetwork(Random(plan.seed ^ 0x5EED), plan.link, self._push_frame)
         liars = {item.node for item in plan.byzantine}
-        self.judge = Judge(self, {self.committee.members[node] for node in liars})
-        self.members: list[Member] = []
-        self.instances: dict[bytes, list[Member]] = {}
+        self.judge = MemberJudge(self, {self.committee.members[node] for node in liars})
+        self.members: list[SimulatedMember] = []
+        self.instances: dict[bytes, list[SimulatedMember]] = {}
         self._make_members()
-        self.workers = [Worker(self, m) for m in self.members] if plan.has_tasks else []
-        self.owners = Owners(self, CLIENT_ID + plan.clients + plan.has_tasks)
+        self.workers = [SimulatedWorker(self, m) for m in self.members] if plan.has_tasks else []
+        self.owners = MemberOwners(self, CLIENT_ID + plan.clients + plan.has_tasks)
         self.clients = self._make_clients()
 
     def _make_members(self) -> None:
@@ -91,7 +91,7 @@ class World:
             for twin in range(2 if liar is not None and liar.behaviour == "twins" else 1):
                 id_ = index + 100 * twin
                 name = f"m{index}" + "'" * twin
-                member = Member(self, id_, index, key, name, liar is None)
+                member = SimulatedMember(self, id_, index, key, name, liar is None)
                 if index < len(self.plan.skews_ms):
                     member.skew_ms = self.plan.skews_ms[index]
                 member.sender = make_sender(self, member, liar)
@@ -150,7 +150,9 @@ class World:
             _, _, call, arguments = pop(events)
             at_once = at_once + 1 if at_ms == self.now_ms else 0
             if at_once > EVENTS_AT_ONCE_MAX:
-                self.judge.violations.append(Violation("L4 everything is bounded", "all", SPINS))
+                self.judge.violations.append(
+                    InvariantViolation("L4 everything is bounded", "all", SPINS)
+                )
             self.now_ms = at_ms
             call(*arguments)
         if not violations:
@@ -175,19 +177,21 @@ class World:
                 member.start()
         self.judge.on_healed()
 
-    def _get_skew_ms(self, member: Member) -> int:
+    def _get_skew_ms(self, member: SimulatedMember) -> int:
         skews = self.plan.skews_ms
         return skews[member.index] if member.index < len(skews) else 0
 
     # --- frames -------------------------------------------------------------------------------
 
-    def transmit(self, member: Member, to: bytes | None, message: Hop) -> None:
+    def transmit(self, member: SimulatedMember, to: bytes | None, message: Hop) -> None:
         """Pass a member's outgoing message to its `Sender`, which tampers with it if the member is
         Byzantine.
         """
         member.sender.send(to, message)
 
-    def send_frame(self, member: Member, to: bytes | None, message: Hop, late_ms: int = 0) -> None:
+    def send_frame(
+        self, member: SimulatedMember, to: bytes | None, message: Hop, late_ms: int = 0
+    ) -> None:
         """Send a message to one key, or to every other member."""
         if member.is_honest:
             self.judge.on_sent(member, message)
@@ -204,7 +208,9 @@ class World:
                 else:
                     self.links.send(self.now_ms, member.id, target.id, frame, late_ms)
 
-    def _send_stripped(self, member: Member, target: Member, message: Hop, late_ms: int) -> None:
+    def _send_stripped(
+        self, member: SimulatedMember, target: SimulatedMember, message: Hop, late_ms: int
+    ) -> None:
         heard = self.deafness.strip(message, target.id)
         if heard is not message:
             self.fault_counts["deaf"] += 1
@@ -231,22 +237,22 @@ class World:
             peer = self._by_id[source].public
         member.on_frame(peer, frame)
 
-    def _trace_frame(self, source: int, member: Member, frame: bytes) -> None:
+    def _trace_frame(self, source: int, member: SimulatedMember, frame: bytes) -> None:
         name = self._by_id[source].name if source < CLIENT_ID else f"client{source - CLIENT_ID}"
         self.trace(f"{name} -> {member.name}: {describe_frame(frame)}")
 
     # --- what members report ------------------------------------------------------------------
 
-    def on_started(self, member: Member) -> None:
+    def on_started(self, member: SimulatedMember) -> None:
         self.trace(f"{member.name} starts at position {member.core.executed}")
         self.judge.on_started(member)
         self.connections.on_process(member, True)
 
-    def on_executed(self, member: Member) -> None:
+    def on_executed(self, member: SimulatedMember) -> None:
         if self.workers and member.is_up:
             self.workers[self.members.index(member)].on_executed()
 
-    def note_fault(self, member: Member | None, kind: str) -> None:
+    def note_fault(self, member: SimulatedMember | None, kind: str) -> None:
         """Count a fault that really happened."""
         self.fault_counts[kind] += 1
         self.trace(f"fault: {kind}" + ("" if member is None else f" at {member.name}"))
@@ -269,7 +275,9 @@ class World:
         return self.fault_counts + self.links.counts
 
 
-def run_plan(plan: Plan, memory: Memory | None, lines: list[str] | None = None) -> World:
+def run_plan(
+    plan: WorldPlan, memory: SimulationCaches | None, lines: list[str] | None = None
+) -> World:
     """Run a plan; returns the world after its end."""
     world = World(plan, memory, lines)
     world.run()

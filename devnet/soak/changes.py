@@ -8,7 +8,7 @@ import subprocess
 from devnet.processes import build_environment
 from devnet.soak.chores import Chore
 from devnet.soak.tally import Wrong
-from devnet.soak.town import Node, Town
+from devnet.soak.town import SoakNode, SoakTown
 from node.client.client import NodeClient
 from node.machine.installation import make_command
 from node.membership.seats.routes import ADMIT
@@ -36,7 +36,7 @@ UNSURE = ("doctor", "config check")
 """The commands that exit with 1 when they report a problem, which is no failure here."""
 
 
-def form_second(town: Town) -> None:
+def form_second(town: SoakTown) -> None:
     """Form a second committee of all nodes except the first."""
     nodes = town.nodes[1:]
     peers = [node.peer_id for node in nodes]
@@ -55,7 +55,7 @@ def _knows(client: NodeClient, committee: str) -> bool:
     return any(each.id == committee for each in client.committees().committees)
 
 
-def change_seats(town: Town, draw: random.Random) -> None:
+def change_seats(town: SoakTown, draw: random.Random) -> None:
     """The members admit another account, which joins; if all are members, one leaves."""
     now = town.first.ask(lambda client: client.members())
     seated = {each.peer_id for each in now.members}
@@ -71,7 +71,7 @@ def change_seats(town: Town, draw: random.Random) -> None:
     town.first.wait(lambda client: client.status().epoch > now.epoch, "another epoch")
 
 
-def send_across(town: Town, draw: random.Random) -> None:
+def send_across(town: SoakTown, draw: random.Random) -> None:
     """Send credits to the other committee and wait until they arrive, or send some back."""
     payer, payee = draw.sample(town.nodes[1:], 2)
     source, target = draw.sample(["main", SECOND], 2)
@@ -83,14 +83,14 @@ def send_across(town: Town, draw: random.Random) -> None:
     payer.wait(has_arrived, f"25 credits from {source} arrive in {target}")
 
 
-def ask_around(town: Town, draw: random.Random) -> None:
+def ask_around(town: SoakTown, draw: random.Random) -> None:
     """Run a few commands on some node."""
     node = draw.choice(town.nodes)
     for words in draw.sample(QUESTIONS, 3):
         type_command(node, *words.split(), unsure=words in UNSURE)
 
 
-def prune(node: Node, before: int) -> None:
+def prune(node: SoakNode, before: int) -> None:
     """Prune a node's ledger. Raises like `type_command`, but not if there is nothing to prune: a
     slow network may not have a certified state that old yet."""
     said = type_command(node, "ledger", "prune", "--before", str(before), "--json", unsure=True)
@@ -99,7 +99,7 @@ def prune(node: Node, before: int) -> None:
         raise Problem("command-failed", error["detail"])
 
 
-def type_command(node: Node, *words: str, unsure: bool = False) -> str:
+def type_command(node: SoakNode, *words: str, unsure: bool = False) -> str:
     """The output of `econode WORDS`. Raises Problem `command-failed`, and Wrong for a traceback."""
     try:
         done = subprocess.run(

@@ -1,6 +1,6 @@
 """The everyday user actions (chores) that the soak test repeats: tasks, payments and data.
 
-A chore is a function of the test's network (`Town`) and a source of randomness. It returns when
+A chore is a function of the test's network (`SoakTown`) and a source of randomness. It returns when
 everything succeeded, raises Problem when something was refused or took too long, and Wrong when a
 result is false.
 """
@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from devnet.orchestrator import compute_budget
 from devnet.soak.tally import Wrong
-from devnet.soak.town import Node, Town
+from devnet.soak.town import SoakNode, SoakTown
 from devnet.workload import choose_files, read_file
 from node import file_stats
 from node.client.client import NodeClient
@@ -22,7 +22,7 @@ from node.schemas.task_options import PLAIN, TaskOptions
 from node.schemas.tasks import Task, TaskRequest
 from protocols.ledger.unbondings import UNBONDINGS_PER_ACCOUNT_MAX
 
-Chore = Callable[[Town, random.Random], None]
+Chore = Callable[[SoakTown, random.Random], None]
 
 FILES = choose_files(None, 0)
 FILES_AT_ONCE_MAX = 8
@@ -39,7 +39,7 @@ EXACT = (
 WORDS = ("river", "stone", "cloud", "lantern", "harbour")
 
 
-def compute_statistics(town: Town, draw: random.Random) -> None:
+def compute_statistics(town: SoakTown, draw: random.Random) -> None:
     """Statistics of files of all sizes; every result is checked here."""
     files = draw.sample(FILES, draw.randint(1, FILES_AT_ONCE_MAX))
     data = [read_file(file) for file in files]
@@ -56,7 +56,7 @@ def compute_statistics(town: Town, draw: random.Random) -> None:
             raise Wrong(f"task {task} was settled with a wrong result")
 
 
-def have_rhymes_judged(town: Town, draw: random.Random) -> None:
+def have_rhymes_judged(town: SoakTown, draw: random.Random) -> None:
     word = draw.choice(WORDS)
     requester = draw.choice(town.nodes)
     (task,) = submit_one(requester, "rhyme", word.encode(), TaskOptions(panel=3))
@@ -64,7 +64,7 @@ def have_rhymes_judged(town: Town, draw: random.Random) -> None:
         raise Wrong(f"task {task}: the judges took a rhyme about something else")
 
 
-def accept_turned_text(town: Town, draw: random.Random) -> None:
+def accept_turned_text(town: SoakTown, draw: random.Random) -> None:
     """Have a text reversed; the buyer accepts the result at the full price, and compares it."""
     text = draw.choice(WORDS).encode()
     requester = draw.choice(town.nodes)
@@ -75,7 +75,7 @@ def accept_turned_text(town: Town, draw: random.Random) -> None:
         raise Wrong(f"task {task}: another text than the one that was delivered")
 
 
-def pay(town: Town, draw: random.Random) -> None:
+def pay(town: SoakTown, draw: random.Random) -> None:
     """Pay somebody, and check that the payment is in another node's log, too."""
     payer, payee, witness = draw.sample(town.nodes, 3)
     amount = draw.randint(1, 50)
@@ -93,7 +93,7 @@ def pay(town: Town, draw: random.Random) -> None:
     witness.wait(read, f"position {done.position}")
 
 
-def bond_and_take_back(town: Town, draw: random.Random) -> None:
+def bond_and_take_back(town: SoakTown, draw: random.Random) -> None:
     """Bond credits and withdraw them again, unless the account has too many pending withdrawals."""
     owner = draw.choice(town.nodes)
     amount = draw.randint(1, 9)
@@ -103,7 +103,7 @@ def bond_and_take_back(town: Town, draw: random.Random) -> None:
         owner.ask(lambda client: client.call(core_routes.UNBOND, Bond(amount=amount)))
 
 
-def share_data(town: Town, draw: random.Random) -> None:
+def share_data(town: SoakTown, draw: random.Random) -> None:
     """Write data, and check that others read the latest value."""
     writer, reader = draw.sample(town.nodes, 2)
     value = draw.randbytes(16)
@@ -122,7 +122,7 @@ def make_request(client: NodeClient, capability: str, data: bytes) -> TaskReques
     return TaskRequest(capability=capability, input=client.put_blob(data).digest)
 
 
-def submit_one(node: Node, name: str, data: bytes, options: TaskOptions) -> tuple[str, ...]:
+def submit_one(node: SoakNode, name: str, data: bytes, options: TaskOptions) -> tuple[str, ...]:
     def submit(client: NodeClient) -> tuple[str, ...]:
         wanted = make_request(client, name, data)
         return client.submit_tasks([wanted], BUDGET, DURATION_MS, options).tasks
@@ -130,7 +130,7 @@ def submit_one(node: Node, name: str, data: bytes, options: TaskOptions) -> tupl
     return node.ask(submit)
 
 
-def read_result(requester: Node, task: str) -> bytes:
+def read_result(requester: SoakNode, task: str) -> bytes:
     """The output of a task. Raises Problem `task-failed` if it has none."""
 
     def look(client: NodeClient) -> Task | None:

@@ -12,7 +12,7 @@ import typer
 from node.commands.common import JsonOption, make_app, render_pairs, show
 
 if TYPE_CHECKING:
-    from devnet.soak.conductor import Outcome
+    from devnet.soak.conductor import SoakOutcome
 
 INTERRUPTED = 130
 
@@ -44,15 +44,15 @@ def soak(
     Example:
       econode soak --minutes 10
     """
-    from devnet.processes import Interrupted, raise_on_signals
-    from devnet.soak.conductor import Conductor
+    from devnet.processes import DevnetInterrupted, raise_on_signals
+    from devnet.soak.conductor import SoakConductor
 
     folder = home or Path(tempfile.mkdtemp(prefix="econode-soak-"))
     with raise_on_signals():
         try:
-            conductor = Conductor(folder.absolute(), seed, _say)
+            conductor = SoakConductor(folder.absolute(), seed, _say)
             outcome = conductor.run(60 * minutes)
-        except Interrupted:
+        except DevnetInterrupted:
             typer.echo(f"interrupted; homes and logs: {folder}", err=True)
             raise typer.Exit(INTERRUPTED) from None
     if outcome.ok and home is None:
@@ -66,7 +66,7 @@ def _say(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def _render(outcome: Outcome) -> list[str]:
+def _render(outcome: SoakOutcome) -> list[str]:
     lines = list(
         render_pairs(
             [

@@ -20,19 +20,19 @@ import msgspec
 import trio
 
 from devnet.manifest import choose_ports
-from devnet.processes import Interrupted, stop_all
+from devnet.processes import DevnetInterrupted, stop_all
 from devnet.soak import growth
 from devnet.soak.changes import CHANGES, form_second, prune, type_command
 from devnet.soak.chores import CHORES, Chore
 from devnet.soak.fines import list_unexplained, read_entries
-from devnet.soak.growth import Growth
+from devnet.soak.growth import ResourceGrowth
 from devnet.soak.long_runs import queue_commands, run_a_long_command, run_a_long_function
 from devnet.soak.programs import PROGRAMS, deploy_counters
 from devnet.soak.sharing import SHARING, open_space, run_a_function
-from devnet.soak.tally import Tally, Wrong
+from devnet.soak.tally import ChoreTally, Wrong
 from devnet.soak.town import (
     FOUNDERS,
-    Node,
+    SoakNode,
     found_town,
     make_home,
     make_process,
@@ -61,7 +61,7 @@ KEPT_POSITIONS = 300
 Say = Callable[[str], None]
 
 
-class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+class SoakOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """One JSON document. `ok`: there are no findings. `chores`: how often each was done, what
     refused it, and the longest time without a success."""
 
@@ -72,7 +72,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     kills: int
     positions: int
     chores: dict[str, dict[str, object]]
-    readings: tuple[growth.Reading, ...]
+    readings: tuple[growth.ResourceReading, ...]
     folder: str
 
 
@@ -90,7 +90,7 @@ class _Event:
             self._act()
 
 
-class Conductor:
+class SoakConductor:
     """Runs the test. Use it from the main thread: a node dies with the thread that started it."""
 
     def __init__(self, folder: Path, seed: int, say: Say) -> None:
@@ -110,14 +110,14 @@ class Conductor:
             self._chores += [run_a_long_command, queue_commands]
         say("growing a network by `econode up` and `econode join`")
         self._town = found_town(folder, self._draw, shares=run_a_function in self._chores)
-        self._tally = Tally()
+        self._tally = ChoreTally()
         self._stopping = threading.Event()
-        self._readings: list[growth.Reading] = []
+        self._readings: list[growth.ResourceReading] = []
         self._kills_ms: defaultdict[str, list[int]] = defaultdict(list)
         self._events: list[_Event] = []
-        self._in_care: Node | None = None
+        self._in_care: SoakNode | None = None
 
-    def run(self, seconds: float) -> Outcome:
+    def run(self, seconds: float) -> SoakOutcome:
         """Run for this long, or until interrupted; every node has ended when it returns or
         raises."""
         began_s = time.monotonic()
@@ -162,7 +162,7 @@ class Conductor:
             while time.monotonic() < end_s:
                 care.act_if_due()
                 self._tick()
-        except Interrupted:
+        except DevnetInterrupted:
             self._say("ending early; the final checks follow, unless you interrupt again")
             for node in self._town.nodes:  # the interrupt may have left one down
                 if not node.process.is_running():
@@ -213,7 +213,7 @@ class Conductor:
         others = [node for node in self._town.nodes[1:] if node is not self._in_care]
         self._restart(self._draw.choice(others))
 
-    def _restart(self, node: Node) -> None:
+    def _restart(self, node: SoakNode) -> None:
         self._say(f"kill -9 {node.name}")
         self._kills_ms[node.peer_id].append(time.time_ns() // 1_000_000)
         node.process.kill()
@@ -239,7 +239,7 @@ class Conductor:
                 self._tick()
         return running.result()
 
-    def _back_up(self, node: Node) -> int:
+    def _back_up(self, node: SoakNode) -> int:
         """Return the node's stable checkpoint, or 0 if the backup failed."""
         file = self._town.folder / f"{node.name}.backup"
         try:
@@ -252,7 +252,7 @@ class Conductor:
             file.unlink(missing_ok=True)
         return status.stable_checkpoint
 
-    def _prune(self, node: Node, before: int) -> None:
+    def _prune(self, node: SoakNode, before: int) -> None:
         try:
             if before > 0:
                 prune(node, before)
@@ -283,25 +283,25 @@ class Conductor:
             except Problem as problem:
                 self._tally.find(problem.detail)
 
-    def _make_newcomer(self) -> Node:
+    def _make_newcomer(self) -> SoakNode:
         key = PrivateKey.generate()
         (port,) = choose_ports(1)
         home = Home(self._town.folder / "newcomer")
         make_home(home, key, self._town.genesis, f"/ip4/127.0.0.1/tcp/{port}", self._draw)
-        return Node(home.path.name, home, compute_peer_id(key.public), make_process(home))
+        return SoakNode(home.path.name, home, compute_peer_id(key.public), make_process(home))
 
     def _check_ledgers(self) -> None:
         self._say("proving every ledger")
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             list(pool.map(self._check_ledger, self._town.nodes))
 
-    def _check_ledger(self, node: Node) -> None:
+    def _check_ledger(self, node: SoakNode) -> None:
         try:
             type_command(node, "ledger", "verify")
         except (Problem, Wrong) as error:
             self._tally.find(f"the ledger of {node.name}: {error}")
 
-    def _summarise(self, seconds: float, positions: int) -> Outcome:
+    def _summarise(self, seconds: float, positions: int) -> SoakOutcome:
         chores: dict[str, dict[str, object]] = {}
         for name, count in self._tally.list_counts():
             chores[name] = {
@@ -311,13 +311,13 @@ class Conductor:
             }
             if count.longest_s > STALL_S_MAX or not count.done:
                 self._tally.find(f"{name}: {count.longest_s:.0f} s without a success")
-        usage = Growth(self._readings)
+        usage = ResourceGrowth(self._readings)
         if not usage.can_judge_open_files():
             self._say("SKIPPED: leaks of open files: the run was shorter than 16 minutes")
         for finding in usage.list_findings():
             self._tally.find(f"{self._town.first.name}: {finding}")
         findings = tuple(self._tally.findings)
-        return Outcome(
+        return SoakOutcome(
             ok=not findings,
             findings=findings,
             seed=self._seed,

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
 
-from devnet.bench.jobs.owners import Owners
+from devnet.bench.jobs.owners import BenchOwners
 from devnet.bench.jobs.sites import Loopback
-from protocols.membership.attendance import STEADY_MS
+from protocols.membership.uptime import STEADY_MS
 from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN
 
 _DAY_S = STEADY_MS // 1000 + 60
@@ -29,7 +29,7 @@ def grow_network(folder: Path, names: Sequence[str], shares: bool) -> dict[str, 
     members = names[:BYZANTINE_MEMBERS_MIN]
     latecomers = names[BYZANTINE_MEMBERS_MIN:]
     sharing = "--share" if shares else "--no-share"
-    owners = Owners(folder, names, site, ahead_s=-_DAY_S)
+    owners = BenchOwners(folder, names, site, ahead_s=-_DAY_S)
 
     def wait_started(name: str) -> None:
         owners.lab.wait_trading(name)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from devnet.soak.town import FILE_STORE_BYTES, Node
+from devnet.soak.town import FILE_STORE_BYTES, SoakNode
 from node.machine.memory import read_rss_bytes
 
 _MIB = 1 << 20
@@ -23,7 +23,7 @@ OTHER_BYTES_MAX = 64 * _MIB
 files, notes."""
 
 
-class Reading(msgspec.Struct, frozen=True):
+class ResourceReading(msgspec.Struct, frozen=True):
     """A node's use of resources, in bytes except `open_files`; 0 where the system gives no
     value."""
 
@@ -37,10 +37,10 @@ class Reading(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Growth:
+class ResourceGrowth:
     """The readings of one process, in order."""
 
-    readings: list[Reading]
+    readings: list[ResourceReading]
 
     def list_findings(self) -> list[str]:
         """A message for each resource that grew beyond its limit."""
@@ -76,14 +76,14 @@ class Growth:
         return []
 
 
-def read(node: Node) -> Reading:
+def read(node: SoakNode) -> ResourceReading:
     home = node.home
     process = Path("/proc", str(node.process.pid))
     ledger = _measure(home.ledger_path)
     votes = _measure(home.votes_path)
     blobs = _add_up(home.path / "blobs")
     files = _add_up(home.path / "files")
-    return Reading(
+    return ResourceReading(
         memory=_read_memory(process),
         open_files=_count_open(process),
         ledger=ledger,

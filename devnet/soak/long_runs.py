@@ -9,7 +9,7 @@ from pathlib import Path
 
 import econode
 from devnet.soak.tally import Wrong
-from devnet.soak.town import Node, Town
+from devnet.soak.town import SoakNode, SoakTown
 from econode.exec.summary import Summary
 from node.client.http import explain
 from node.machine.installation import make_command
@@ -22,7 +22,7 @@ _WAIT_S_MAX = 540
 _ECONODE_FAILED = 125
 
 
-def run_a_long_function(town: Town, draw: random.Random) -> None:
+def run_a_long_function(town: SoakTown, draw: random.Random) -> None:
     text = draw.randbytes(8).hex()
     command = ["sh", "-c", f"sleep {_RUN_S}; printf {text}"]
     node = econode.connect(draw.choice(town.nodes).home.path)
@@ -32,7 +32,9 @@ def run_a_long_function(town: Town, draw: random.Random) -> None:
         raise Wrong(f"a long call returned {output!r} instead of {text!r}")
 
 
-def _type(town: Town, buyer: Node, folder: str, *words: str) -> subprocess.CompletedProcess[str]:
+def _type(
+    town: SoakTown, buyer: SoakNode, folder: str, *words: str
+) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [*make_command("node.cli"), *words],
         cwd=folder,
@@ -62,7 +64,7 @@ def _check_returned(path: Path, text: str, summary: Summary) -> None:
         raise Wrong(f"a command has lost its file, or has run twice: {summary}")
 
 
-def run_a_long_command(town: Town, draw: random.Random) -> None:
+def run_a_long_command(town: SoakTown, draw: random.Random) -> None:
     """The command may fail because its seller was killed, but must not hang or lose its file."""
     text = draw.randbytes(8).hex()
     script = f"sleep {_RUN_S}; cat sent.txt >>returned.txt"
@@ -73,7 +75,7 @@ def run_a_long_command(town: Town, draw: random.Random) -> None:
         _check_returned(Path(folder, "returned.txt"), text, summary)
 
 
-def queue_commands(town: Town, draw: random.Random) -> None:
+def queue_commands(town: SoakTown, draw: random.Random) -> None:
     """Detach several commands at one seller. A kill may end some, but none may hang."""
     text = draw.randbytes(8).hex()
     with tempfile.TemporaryDirectory() as folder:

@@ -12,7 +12,7 @@ import econode
 from devnet.bench.actors import programs as counters
 from devnet.soak.chores import BUDGET, DURATION_MS, WORDS, Chore
 from devnet.soak.tally import Wrong
-from devnet.soak.town import Node, Town
+from devnet.soak.town import SoakNode, SoakTown
 from econode.node import Node as Connected
 from node.client.http import explain
 from node.extras.actors import routes as actor_routes
@@ -23,13 +23,13 @@ SECONDS = DURATION_MS // 1_000
 
 
 @contextmanager
-def connect(node: Node) -> Iterator[Connected]:
+def connect(node: SoakNode) -> Iterator[Connected]:
     """Connect to a node with the package `econode`, turning the package's errors into Problem."""
     with explain(), econode.connect(node.home.path) as connected:
         yield connected
 
 
-def have_lengths_voted(town: Town, draw: random.Random) -> None:
+def have_lengths_voted(town: SoakTown, draw: random.Random) -> None:
     """Get a word's length through `ask`, which must find out that this work is checked by vote."""
     word = draw.choice(WORDS)
     with connect(draw.choice(town.nodes)) as node:
@@ -38,7 +38,7 @@ def have_lengths_voted(town: Town, draw: random.Random) -> None:
         raise Wrong(f"task {result.task}: the vote gave {word!r} another length")
 
 
-def turn_twice(town: Town, draw: random.Random) -> None:
+def turn_twice(town: SoakTown, draw: random.Random) -> None:
     """Run a graph of tasks that reverses two words, and reverses them again."""
     words = draw.sample(WORDS, 2)
     work = {"capability": "turn", "seconds": SECONDS}
@@ -52,7 +52,7 @@ def turn_twice(town: Town, draw: random.Random) -> None:
         raise Wrong(f"graph {ended.graph} gave other words")
 
 
-def count_under_lock(town: Town, draw: random.Random) -> None:
+def count_under_lock(town: SoakTown, draw: random.Random) -> None:
     with connect(draw.choice(town.nodes)) as node, node.lock("soak/lock"):
         first = node.count("soak/count")
         second = node.count("soak/count")
@@ -60,7 +60,7 @@ def count_under_lock(town: Town, draw: random.Random) -> None:
         raise Wrong(f"a cell counted {second} after {first}")
 
 
-def deploy_counters(town: Town) -> None:
+def deploy_counters(town: SoakTown) -> None:
     """Deploy counter actors on the first node (whose memory is watched) and two that get killed."""
     for node in town.nodes[1:3]:
         node.ask(
@@ -74,11 +74,11 @@ def deploy_counters(town: Town) -> None:
     town.first.wait(lambda client: client.call(actor_routes.DEPLOY, order), "actors are deployed")
 
 
-def call_a_counter(town: Town, draw: random.Random) -> None:
+def call_a_counter(town: SoakTown, draw: random.Random) -> None:
     """Two nodes add to an actor in turn. Each repeats its call until it is answered."""
     address = f"counter/{draw.randrange(COUNTERS)}@{town.first.peer_id}"
 
-    def add(caller: Node, key: str) -> int:
+    def add(caller: SoakNode, key: str) -> int:
         def call(_: object) -> int:
             with connect(caller) as node:
                 return int(node.actor(address, key=key).add(1))

@@ -10,7 +10,7 @@ import econode
 from devnet.soak.chores import WORDS, Chore
 from devnet.soak.programs import SECONDS, connect
 from devnet.soak.tally import Wrong
-from devnet.soak.town import END_BYTES, Node, Town
+from devnet.soak.town import END_BYTES, SoakNode, SoakTown
 from econode.outcomes import Done
 from node.client.client import NodeClient
 from node.client.http import explain
@@ -23,7 +23,7 @@ _FILE_BYTES = 1 << 20
 _PROBLEMS_OF_A_KILL = ("not-running", "timeout", "outcome-unknown")
 
 
-def open_space(town: Town) -> None:
+def open_space(town: SoakTown) -> None:
     """Create a space (a shared memory of notes) on the first node, in which all nodes write."""
     with connect(town.first) as keeper:
         keeper.memory(_SPACE).create()
@@ -34,7 +34,7 @@ def open_space(town: Town) -> None:
             member.memory(_SPACE).join(town.first.peer_id)
 
 
-def resume_a_job(town: Town, draw: random.Random) -> None:
+def resume_a_job(town: SoakTown, draw: random.Random) -> None:
     """Abandon a job after its first result, and resume it with its inputs in another order.
 
     A job outlasts several kills, so it is also resumed after each restart of its node.
@@ -58,7 +58,7 @@ def resume_a_job(town: Town, draw: random.Random) -> None:
         buyer.wait(NodeClient.status, "its start after a kill")
 
 
-def _finish_job(buyer: Node, key: str, texts: list[str], tasks: dict[object, str]) -> None:
+def _finish_job(buyer: SoakNode, key: str, texts: list[str], tasks: dict[object, str]) -> None:
     answered = Counter[object]()
     with connect(buyer) as node:
         for done in node.map("turn", texts, key=key, seconds=SECONDS):
@@ -77,7 +77,7 @@ def _check_result(done: Done, tasks: dict[object, str]) -> None:
         raise Wrong(f"the input of task {first_task} was paid again")
 
 
-def run_a_function(town: Town, draw: random.Random) -> None:
+def run_a_function(town: SoakTown, draw: random.Random) -> None:
     numbers = draw.sample(range(10**6), 8)
     node = econode.connect(draw.choice(town.nodes).home.path)
     with explain(), node, econode.Executor(local=0, node=node, seconds=SECONDS) as pool:
@@ -86,7 +86,7 @@ def run_a_function(town: Town, draw: random.Random) -> None:
         raise Wrong(f"the squares of {numbers} are not {squares}")
 
 
-def cut_a_file(town: Town, draw: random.Random) -> None:
+def cut_a_file(town: SoakTown, draw: random.Random) -> None:
     data = draw.randbytes(_FILE_BYTES)
     with tempfile.TemporaryDirectory() as folder, connect(draw.choice(town.nodes)) as node:
         (path := Path(folder, "whole")).write_bytes(data)
@@ -98,14 +98,14 @@ def cut_a_file(town: Town, draw: random.Random) -> None:
         raise Wrong(f"task {result.task} returned another file")
 
 
-def call_a_seller(town: Town, draw: random.Random) -> None:
+def call_a_seller(town: SoakTown, draw: random.Random) -> None:
     with connect(draw.choice(town.nodes)) as node:
         for word in WORDS:
             if (answer := node.call("turn", word).decode()) != word[::-1]:
                 raise Wrong(f"a call turned {word!r} into {answer!r}")
 
 
-def pass_a_note(town: Town, draw: random.Random) -> None:
+def pass_a_note(town: SoakTown, draw: random.Random) -> None:
     """Each writer replaces its own note, and another member reads the new one."""
     (writer, reader), text = draw.sample(town.nodes, 2), draw.randbytes(8).hex()
     with connect(writer) as node:
@@ -118,7 +118,7 @@ def pass_a_note(town: Town, draw: random.Random) -> None:
     reader.wait(has_arrived, f"the note of {writer.name}")
 
 
-def hold_a_poll(town: Town, draw: random.Random) -> None:
+def hold_a_poll(town: SoakTown, draw: random.Random) -> None:
     opener, *voters = draw.sample(town.nodes, 4)
     options = [draw.choice(("yes", "no")) for _ in voters]
     with connect(opener) as node:

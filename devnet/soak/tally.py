@@ -14,7 +14,7 @@ class Wrong(Exception):
 
 
 @dataclass(slots=True)
-class Count:
+class ChoreCount:
     """One chore. `refused`: number of problems by type; `moved_s`: when it last succeeded."""
 
     done: int = 0
@@ -27,17 +27,17 @@ class Count:
         self.longest_s = max(self.longest_s, time.monotonic() - self.moved_s)
 
 
-class Tally:
+class ChoreTally:
     """The counts of all chores, and the findings (failures of the test). Thread-safe."""
 
     def __init__(self) -> None:
         self.findings: list[str] = []
-        self._counts: dict[str, Count] = {}
+        self._counts: dict[str, ChoreCount] = {}
         self._lock = threading.Lock()
 
     def begin(self, chore: str) -> None:
         with self._lock:
-            self._counts[chore] = Count()
+            self._counts[chore] = ChoreCount()
 
     def succeed(self, chore: str) -> None:
         with self._lock:
@@ -58,6 +58,6 @@ class Tally:
             if len(self.findings) < FINDINGS_MAX:
                 self.findings.append(what)
 
-    def list_counts(self) -> Iterator[tuple[str, Count]]:
+    def list_counts(self) -> Iterator[tuple[str, ChoreCount]]:
         with self._lock:
             return iter(sorted(self._counts.items()))

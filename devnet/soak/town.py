@@ -20,7 +20,7 @@ from identity.keys import PrivateKey
 from node.client import client
 from node.client.client import NodeClient
 from node.home.built_in import FILE_STATS
-from node.home.config import Capability, Sell, Want
+from node.home.config import CapabilityConfig, Sell, WantConfig
 from node.home.config_edits import set_keys
 from node.home.config_file import render_table
 from node.home.folder import Home
@@ -41,23 +41,23 @@ FILE_STORE_BYTES = 48 << 20
 """The file store's limit. Files are kept for days, so only a small store fills within an hour."""
 SKILLS = (
     FILE_STATS,
-    Capability(
+    CapabilityConfig(
         name="end",
         kind="command",
         target=("tail", "-c", str(END_BYTES), "{input}", ">", "{output}"),
         verification="exact",
     ),
-    Capability(
+    CapabilityConfig(
         name="rhyme",
         kind="python",
         target="devnet.soak.skills:rhyme",
         verification="judged",
         judge="devnet.soak.skills:judge",
     ),
-    Capability(
+    CapabilityConfig(
         name="turn", kind="python", target="devnet.soak.skills:turn", verification="accepted"
     ),
-    Capability(
+    CapabilityConfig(
         name="length",
         kind="python",
         target="devnet.soak.skills:measure",
@@ -68,7 +68,7 @@ SKILLS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Node:
+class SoakNode:
     """One home and its process."""
 
     name: str
@@ -102,7 +102,7 @@ class Node:
         self.wait(lambda client: client.status().position >= position, f"position {position}")
 
 
-def wait_ready(nodes: Sequence[Node], agents: int) -> None:
+def wait_ready(nodes: Sequence[SoakNode], agents: int) -> None:
     """Wait until each node is connected to three others and knows `agents` sellers of `file-stats`.
 
     Raises Problem.
@@ -118,20 +118,20 @@ def wait_ready(nodes: Sequence[Node], agents: int) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Town:
+class SoakTown:
     """All nodes. The first founded the network, and the last two are not members at first."""
 
     folder: Path
-    nodes: tuple[Node, ...]
+    nodes: tuple[SoakNode, ...]
     genesis: Genesis
 
     @property
-    def first(self) -> Node:
+    def first(self) -> SoakNode:
         """The node that is not killed before the end, so that leaks show in its memory."""
         return self.nodes[0]
 
 
-def found_town(folder: Path, draw: random.Random, shares: bool = False) -> Town:
+def found_town(folder: Path, draw: random.Random, shares: bool = False) -> SoakTown:
     """Grow a new network in `folder`, and leave its nodes stopped. Raises Problem.
 
     All nodes offer the SKILLS. If `shares`, they also run each other's functions.
@@ -146,11 +146,11 @@ def found_town(folder: Path, draw: random.Random, shares: bool = False) -> Town:
             config.write(tables)
         command = [*make_command("node.cli"), "up", "--home", str(home.path)]
         process = NodeProcess(name, command, folder / f"{name}.log", LOOPBACK)
-        nodes.append(Node(name, home, peer, process))
-    return Town(folder, tuple(nodes), nodes[0].home.load_genesis())
+        nodes.append(SoakNode(name, home, peer, process))
+    return SoakTown(folder, tuple(nodes), nodes[0].home.load_genesis())
 
 
-def spread_credits(town: Town) -> None:
+def spread_credits(town: SoakTown) -> None:
     """Give each node enough of the founder's credits for an hour of work, and bond some."""
     for node in town.nodes[1:]:
         paid = town.first.ask(partial(NodeClient.transfer, to=node.peer_id, amount=FREE))
@@ -172,6 +172,8 @@ def _draw_settings(draw: random.Random) -> tuple[Settings, str]:
     values = {("agent", "price_base"): base, ("committees", "follow"): ("work",)}
     values["storage", "file_store_bytes_max"] = FILE_STORE_BYTES
     tables = [render_table("capability", skill) for skill in SKILLS]
-    tables.append(render_table("want", Want(lots=("gpu-*",), value=20 * base, units_max=100_000)))
+    tables.append(
+        render_table("want", WantConfig(lots=("gpu-*",), value=20 * base, units_max=100_000))
+    )
     tables.append(render_table("sell", Sell(lots=("gpu-*",), cost=10 * base, units_max=100_000)))
     return values, "".join(tables)

@@ -12,7 +12,7 @@ from crdt.facts.auctions import AuctionKind, Direction
 from crdt.facts.market import VariableTerms
 from devnet.soak.chores import Chore
 from devnet.soak.tally import Wrong
-from devnet.soak.town import Node, Town
+from devnet.soak.town import SoakNode, SoakTown
 from node.client.client import NodeClient
 from node.extras.auctions.schemas import AUCTION_KINDS, Auction, AuctionLot, AuctionOrder
 from node.extras.market import routes as market_routes
@@ -27,7 +27,7 @@ _PLANS: Iterator[tuple[AuctionKind, Direction]] = itertools.cycle(
 )
 
 
-def trade(town: Town, draw: random.Random) -> None:
+def trade(town: SoakTown, draw: random.Random) -> None:
     """One auction from its opening to its certified result; each call takes the next kind."""
     kind, direction = next(_PLANS)
     opener = draw.choice(town.nodes)
@@ -70,7 +70,7 @@ def make_order(kind: AuctionKind, direction: Direction) -> AuctionOrder:
     return AuctionOrder(**terms)
 
 
-def tune(town: Town, draw: random.Random) -> None:
+def tune(town: SoakTown, draw: random.Random) -> None:
     """Run a coordination variable for one term: the right to set it is auctioned, the winner sets
     it, and the members report how well the value worked."""
     sponsor, holder = draw.sample(town.nodes, 2)
@@ -104,7 +104,7 @@ def tune(town: Town, draw: random.Random) -> None:
         raise Wrong(f"variable {name} has another value than its holder set")
 
 
-def _report(town: Town, name: str) -> None:
+def _report(town: SoakTown, name: str) -> None:
     """Have every member report its measurement; a member that was just killed is skipped."""
     members = {each.peer_id for each in town.first.ask(lambda client: client.members()).members}
     for node in town.nodes:
@@ -119,7 +119,7 @@ def _report(town: Town, name: str) -> None:
                 continue
 
 
-def _wait_state(node: Node, name: str, wanted: str) -> None:
+def _wait_state(node: SoakNode, name: str, wanted: str) -> None:
     def look(client: NodeClient) -> bool:
         state = client.call(market_routes.VARIABLE, name=name).summary.state
         return state in (wanted, "closed")

@@ -18,7 +18,7 @@ from crdt.facts.tasks import Score as Points
 from crdt.log import Entry
 from identity.schema import U63, Amount, CommitteeId, Digest, Key, Name, Positive, Salt, TimeMs
 from protocols.auction import commit_reveal
-from protocols.auction.mechanisms import Award, Bid, award_forward, award_reverse
+from protocols.auction.mechanisms import Bid, UnitAward, award_forward, award_reverse
 from protocols.ledger.auction_model import compute_auction_id
 from protocols.ledger.proofs.archive import CertificateBytes, StatementBytes
 from protocols.ledger.task_model import compute_task_id
@@ -30,11 +30,11 @@ STATE_BYTES_MAX = 256 * 1024
 ChangeBytes = Annotated[bytes, msgspec.Meta(max_length=VIEW_CHANGE_BYTES_MAX)]
 
 
-class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class VectorCase(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The base class of all test cases."""
 
 
-class SealCase(Case, frozen=True):
+class SealCase(VectorCase, frozen=True):
     """A test case of a hash: its last field must be the digest of its other fields."""
 
     @abstractmethod
@@ -126,7 +126,7 @@ class ReportSeal(SealCase, frozen=True):
         return commit_reveal.compute_report_commitment(*msgspec.structs.astuple(self)[:-1])
 
 
-class TaskName(SealCase, frozen=True):
+class TaskNameCase(SealCase, frozen=True):
     """`id` identifies task number `index` in the operation `nonce` of the buyer `requester`."""
 
     network: Digest
@@ -153,14 +153,14 @@ class AuctionName(SealCase, frozen=True):
         return compute_auction_id(*msgspec.structs.astuple(self)[:-1])
 
 
-class NetworkCase(Case, frozen=True):
+class NetworkCase(VectorCase, frozen=True):
     """`network` is the id of the network with this genesis, in deterministic CBOR."""
 
     genesis: bytes
     network: Digest
 
 
-class CommitteeName(Case, frozen=True):
+class CommitteeName(VectorCase, frozen=True):
     """`committee` is the id of the committee that a network's genesis creates under `name`."""
 
     network: Digest
@@ -168,7 +168,7 @@ class CommitteeName(Case, frozen=True):
     committee: CommitteeId
 
 
-class BatchCase(Case, frozen=True):
+class BatchCase(VectorCase, frozen=True):
     """`digest` identifies the batch of these operations at this time; members vote on it."""
 
     time_ms: TimeMs
@@ -176,7 +176,7 @@ class BatchCase(Case, frozen=True):
     digest: Digest
 
 
-class MerkleCase(Case, frozen=True):
+class MerkleCase(VectorCase, frozen=True):
     """The Merkle `path` proves that `item` is leaf `index` of `count` leaves under `root`."""
 
     item: bytes
@@ -186,7 +186,7 @@ class MerkleCase(Case, frozen=True):
     root: Digest
 
 
-class StateCase(Case, frozen=True):
+class StateCase(VectorCase, frozen=True):
     """`data` is chunk number `index` of a committee's state, which has `size` bytes.
 
     `root` is the Merkle root over all chunks, and `path` proves the chunk under it. `digest` is
@@ -215,7 +215,7 @@ class AwardLine(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     price: Amount
 
 
-class AuctionCase(Case, frozen=True):
+class AuctionCase(VectorCase, frozen=True):
     """`awards` are the winners and prices that follow from an auction's `bids`.
 
     If `is_reverse`, bidders offer to sell for at most `limit`; otherwise they offer to buy for at
@@ -233,11 +233,11 @@ class AuctionCase(Case, frozen=True):
     def compute(self) -> tuple[AwardLine, ...]:
         award = award_reverse if self.is_reverse else award_forward
         bids = [line.make() for line in self.bids]
-        found: list[Award] = award(bids, self.limit, self.seed, self.auction, self.units)
+        found: list[UnitAward] = award(bids, self.limit, self.seed, self.auction, self.units)
         return tuple(AwardLine(each.bidder, each.price) for each in found)
 
 
-class ReputationCase(Case, frozen=True):
+class ReputationCase(VectorCase, frozen=True):
     """`scores` are the reputation scores that follow from these facts (records of the log).
 
     A snapshot among the facts is an update of the scores, and must follow from the facts before it.
@@ -247,14 +247,14 @@ class ReputationCase(Case, frozen=True):
     scores: Annotated[tuple[Score, ...], msgspec.Meta(max_length=ITEMS_MAX)]
 
 
-class EntryCase(Case, frozen=True):
+class EntryCase(VectorCase, frozen=True):
     """An entry of a log, with the signed `proof` that the entry belongs to that log."""
 
     entry: Entry
     proof: CertificateBytes
 
 
-class NewViewCase(Case, frozen=True):
+class NewViewCase(VectorCase, frozen=True):
     """The NEW-VIEW message `new_view` must start its view at a node that has received these
     `view_changes`. The node is in epoch 0 of the network with this genesis, and has executed
     nothing.
@@ -265,7 +265,7 @@ class NewViewCase(Case, frozen=True):
     new_view: ChangeBytes
 
 
-class StepCase(Case, frozen=True):
+class StepCase(VectorCase, frozen=True):
     """One batch executed on a state: the resulting entry, and the digest of the state after it.
 
     `genesis` is the network's genesis in deterministic CBOR. Before the batch, the log ends at
@@ -284,14 +284,14 @@ class StepCase(Case, frozen=True):
     state_after: bytes | msgspec.UnsetType = msgspec.UNSET
 
 
-class FileCase(Case, frozen=True):
+class FileCase(VectorCase, frozen=True):
     """`file` proves its content to a reader that has only this `genesis`."""
 
     genesis: bytes
     file: bytes
 
 
-class BlobCase(Case, frozen=True):
+class BlobCase(VectorCase, frozen=True):
     """The encryption of a task's input and result.
 
     The buyer, who owns `secret`, encrypts `content` as `blob`, with `key`. The seller encrypts

@@ -10,7 +10,7 @@ from node.commands.common import JsonOption, get_columns, make_app, render_pairs
 
 if TYPE_CHECKING:  # these take long to import, and `econode --help` needs none of them
     from devnet.vectors.form import Vector, VectorFile
-    from devnet.vectors.verify import Report
+    from devnet.vectors.verify import VectorReport
 
 app = make_app("Test vectors of the protocol.")
 
@@ -44,7 +44,7 @@ def verify(folder: FolderArgument = None, json: JsonOption = False) -> None:
     raise typer.Exit(1 if report.failed else 0)
 
 
-def _render_report(report: Report) -> Iterable[str]:
+def _render_report(report: VectorReport) -> Iterable[str]:
     yield from (
         f"{f.id}: expected {f.expected}, got {f.got} ({f.comment})" for f in report.failures
     )

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from devnet.vectors.checks.check import Refused, run_check
+from devnet.vectors.checks.check import VectorRefused, run_check
 from devnet.vectors.form import (
     FILES_MAX,
     InvalidVectors,
@@ -22,7 +22,7 @@ from devnet.vectors.traces.trace_form import TRACE_PREFIX, EconomyTrace, Trace, 
 FAILURES_SHOWN_MAX = 100
 
 
-class Failure(msgspec.Struct, frozen=True):
+class FailedVector(msgspec.Struct, frozen=True):
     """A vector for which Econode's verdict differs from the expected one."""
 
     id: str
@@ -31,7 +31,7 @@ class Failure(msgspec.Struct, frozen=True):
     got: str
 
 
-class Report(msgspec.Struct, frozen=True):
+class VectorReport(msgspec.Struct, frozen=True):
     """The counts from verifying a folder.
 
     `negative` counts the vectors that must be rejected, and `acceptable` those for which either
@@ -45,7 +45,7 @@ class Report(msgspec.Struct, frozen=True):
     acceptable: int
     kinds: int
     traces: int
-    failures: tuple[Failure, ...]
+    failures: tuple[FailedVector, ...]
 
 
 def read_folder(folder: Path) -> Iterator[VectorFile]:
@@ -82,7 +82,7 @@ def judge(file: VectorFile, vector: Vector) -> str:
     """Check a vector; return `valid`, or `invalid (LAYER)` with the layer that rejects it."""
     try:
         run_check(file.check, file.setting, bytes.fromhex(vector.data))
-    except Refused as refused:
+    except VectorRefused as refused:
         return f"invalid ({refused.layer})"
     return "valid"
 
@@ -102,10 +102,10 @@ def is_as_expected(vector: Vector, got: str) -> bool:
     return got == expect(vector)
 
 
-def verify(folder: Path) -> Report:
+def verify(folder: Path) -> VectorReport:
     """Judge every vector of a folder. Raises InvalidVectors if something in it is not a vector."""
     total = negative = acceptable = kinds = failed = 0
-    failures: list[Failure] = []
+    failures: list[FailedVector] = []
     for file in read_folder(folder):
         kinds += 1
         for vector in file.tests:
@@ -117,14 +117,14 @@ def verify(folder: Path) -> Report:
                 continue
             failed += 1
             if len(failures) < FAILURES_SHOWN_MAX:
-                failures.append(Failure(vector.id, vector.comment, expect(vector), got))
+                failures.append(FailedVector(vector.id, vector.comment, expect(vector), got))
     traces = list(read_traces(folder))
     for trace in traces:
         difference = replay(trace)
         if difference is not None:
             failed += 1
-            failures.append(Failure(trace.name, trace.about, "as told", difference))
-    return Report(total, negative, failed, acceptable, kinds, len(traces), tuple(failures))
+            failures.append(FailedVector(trace.name, trace.about, "as told", difference))
+    return VectorReport(total, negative, failed, acceptable, kinds, len(traces), tuple(failures))
 
 
 def replay(trace: Trace) -> str | None:

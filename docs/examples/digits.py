@@ -59,14 +59,14 @@ def look(agent, lines):
 def vote(rows, weights):
     """The digits that all rows give together, a task for each batch."""
     from crdt.facts.votes import PPM, AnswerForm, VoteTerms
-    from protocols.tasks.votes.fold import Vote, count_votes
+    from protocols.tasks.votes.fold import WeightedVote, count_votes
 
     found = []
     for start in range(0, len(rows[0]), BATCH):
         parts = [tuple(row[start : start + BATCH]) for row in rows]
         form = AnswerForm("choice", tuple("0123456789"))
         terms = VoteTerms(form, len(parts[0]), AGENTS, AGENTS, weights)
-        votes = [Vote(bytes([i]) * 32, PPM, part) for i, part in enumerate(parts)]
+        votes = [WeightedVote(bytes([i]) * 32, PPM, part) for i, part in enumerate(parts)]
         found += count_votes(terms, votes).answers
     return found
 

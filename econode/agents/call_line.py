@@ -49,7 +49,7 @@ def make_reply(outcome: bytes | RunFailed) -> bytes:
     )
 
 
-class Line:
+class IncomingCallLine:
     """Runs the calls that arrive on one connection, by passing each input to `answer`. A separate
     thread reads the connection, so that closing it cancels a call that is running. `name` is
     the node's name for the line, if it has given one."""

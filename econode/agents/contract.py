@@ -33,7 +33,7 @@ _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
 @dataclass(frozen=True, slots=True)
-class Contract:
+class FunctionContract:
     """The types of a function. `input` and `result` are None where nothing is checked."""
 
     takes_text: bool = False
@@ -88,12 +88,12 @@ class Contract:
         return encode_value(output) if is_typed and is_value(data) else data
 
 
-def read_contract(function: Callable[..., Any]) -> Contract:
+def read_contract(function: Callable[..., Any]) -> FunctionContract:
     """Raises TypeError if the function has a type that cannot travel."""
     try:
         signature = _read_signature(function)
     except (ValueError, TypeError):  # a function written in C may have no signature
-        return Contract()
+        return FunctionContract()
     parameters = list(signature.parameters.values())
     if not parameters:
         raise TypeError("it has no parameter for the input")
@@ -130,7 +130,7 @@ def read_contract(function: Callable[..., Any]) -> Contract:
         detail = f"its JSON Schemas have {size} characters, and {SCHEMAS_CHARS_MAX} fit"
         raise TypeError(f"{detail}; declare a looser type, such as `dict`")
     choices = list(_list_choices(returned))
-    return Contract(
+    return FunctionContract(
         takes_text=takes_text,
         input=input_type,
         is_named=is_named,

@@ -19,7 +19,7 @@ BATCH_DELAY_S = 0.005
 pieces that follow it."""
 
 
-class Prepared:
+class TaskFunction:
     """A function that runs tasks. Raises TypeError if one of its types cannot travel.
 
     A call raises RunFailed for an input or a result of the wrong type, and passes the function's

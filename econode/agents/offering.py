@@ -12,11 +12,11 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
 
 from econode.agents.contract import read_contract
-from econode.agents.functions import Prepared
+from econode.agents.functions import TaskFunction
 from econode.agents.pricing import BY_PROGRAM, SHIPPED_STRATEGIES, PriceFunction
 from econode.agents.runs import get_control
 from econode.agents.serving import (
-    Host,
+    FunctionServer,
     Run,
     RunFailed,
     attempt,
@@ -230,9 +230,9 @@ class Capability(Generic[P, R]):
     def _offer(
         self, home: str | os.PathLike[str] | None, loop: "Loop | None"
     ) -> Iterator[dict[str, Any]]:
-        run = functools.partial(_call_until_cancelled, Prepared(self._function, loop))
+        run = functools.partial(_call_until_cancelled, TaskFunction(self._function, loop))
         self._try_sample(run)
-        host = Host(run, price=self._price, jobs=self._terms["jobs"])
+        host = FunctionServer(run, price=self._price, jobs=self._terms["jobs"])
         host.start()
         with (
             closing(host),
@@ -258,7 +258,7 @@ class Capability(Generic[P, R]):
                 renewal_thread.join()
                 self._withdraw(node)
 
-    def _renew(self, node: Node, host: Host) -> dict[str, Any]:
+    def _renew(self, node: Node, host: FunctionServer) -> dict[str, Any]:
         body = {**self._terms, "port": host.port, "secret": host.secret}
         offer = node.ask("POST", "/v1/offers", body=body)
         host.adopt_limits(require_field(offer, "limits"))
@@ -269,7 +269,10 @@ class Capability(Generic[P, R]):
         return offer
 
     def _keep_offered(
-        self, home: str | os.PathLike[str] | None, host: Host, stop_renewing: threading.Event
+        self,
+        home: str | os.PathLike[str] | None,
+        host: FunctionServer,
+        stop_renewing: threading.Event,
     ) -> None:
         while not stop_renewing.wait(RENEW_S):
             # The node may be down.

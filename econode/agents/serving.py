@@ -31,7 +31,7 @@ from econode.agents.calling import (
 from econode.agents.calling import Run as Run
 from econode.agents.calling import RunFailed as RunFailed
 from econode.agents.calling import attempt as attempt
-from econode.agents.contract import Contract
+from econode.agents.contract import FunctionContract
 from econode.agents.pricing import PriceFunction, ServedPrice
 from econode.agents.runs import HIRER_HEADER, Control
 from econode.formats.pack_format import decode_items, encode_items
@@ -47,8 +47,8 @@ PRICE_PATH = "/price"
 TASK_HEADER = "Econode-Task"
 """Request header with the task's id, in hex."""
 FAILURE_HEADER = "Econode-Failure"
-"""Response header with the kind of failure, a value of `node.agents.work.executor.Reason`. The body
-has the details."""
+"""Response header with the kind of failure, a value of `node.agents.work.executor.FailureReason`.
+The body has the details."""
 REJECTION_HEADER = "Econode-Rejection"
 """Response header with the rejection code, if a run failed because of its input."""
 LIMIT_HEADER = "Econode-Limit"
@@ -77,7 +77,7 @@ class CannotServe(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class FinishedCall:
     """A report on one finished call of the function that this process serves to the node.
 
     `task` is empty if the request was to judge a result. `failure` is empty on success. `rejection`
@@ -132,13 +132,13 @@ def name_capability(function: Callable[..., Any]) -> str:
     return name.strip("_<>").replace("_", "-").lower()
 
 
-def read_specification(function: Callable[..., Any], contract: Contract) -> str:
+def read_specification(function: Callable[..., Any], contract: FunctionContract) -> str:
     """Describe a function to buyers, by the first line of its docstring and by its types."""
     text = (inspect.getdoc(function) or "").partition("\n")[0].strip()
     return join_specification(contract.schemas._replace(text=text))
 
 
-class Host:
+class FunctionServer:
     """An HTTP server on a free loopback port, through which the node calls a Python function to run
     tasks.
 
@@ -159,7 +159,7 @@ class Host:
         *,
         price: PriceFunction | None = None,
         jobs: int = 1,
-        tell: Callable[[Ended], None] = lambda _: None,
+        tell: Callable[[FinishedCall], None] = lambda _: None,
     ) -> None:
         self.secret = secrets.token_urlsafe(24)
         self._functions_by_path = {"/": run} | ({} if judge is None else {JUDGE_PATH: judge})
@@ -259,13 +259,15 @@ class Host:
         if successes:
             input_bytes, output_bytes, seconds = map(sum, zip(*successes, strict=True))
             self._report(
-                Ended(control.task, input_bytes, output_bytes, seconds, "", items=len(successes))
+                FinishedCall(
+                    control.task, input_bytes, output_bytes, seconds, "", items=len(successes)
+                )
             )
         return replies
 
     def _run(
         self, run: Run, data: bytes, task: str, control: Control
-    ) -> tuple[bytes | RunFailed, Ended]:
+    ) -> tuple[bytes | RunFailed, FinishedCall]:
         queued = time.monotonic()
         with self._slots, control.as_current():
             began = time.monotonic()
@@ -280,16 +282,16 @@ class Host:
         size = len(outcome) if isinstance(outcome, bytes) else 0
         input_bytes, output_bytes = control.file_sizes or (len(data), size)
         if isinstance(outcome, bytes):
-            return outcome, Ended(task, input_bytes, output_bytes, ended - began, "")
+            return outcome, FinishedCall(task, input_bytes, output_bytes, ended - began, "")
         failure = (str(outcome), outcome.rejection, outcome.limit)
-        return outcome, Ended(task, input_bytes, 0, ended - began, *failure)
+        return outcome, FinishedCall(task, input_bytes, 0, ended - began, *failure)
 
 
 _REFUSED = {FAILURE_HEADER: "refused"}
 
 
 class _Server(ThreadingHTTPServer):
-    host: Host
+    host: FunctionServer
     daemon_threads = True
     request_queue_size = 128
 
@@ -347,7 +349,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_header("Connection", "Upgrade")
         self.send_header("Upgrade", call_line.PROTOCOL)
         self.end_headers()
-        line = call_line.Line(
+        line = call_line.IncomingCallLine(
             self.connection, self.server.host.call, self.headers[HIRER_HEADER] or ""
         )
         line.serve(self.rfile, INPUT_BYTES_MAX)
@@ -427,5 +429,5 @@ class _Handler(BaseHTTPRequestHandler):
         """Suppress the HTTP server's access log, because each task's outcome is reported
         separately.
 
-        The report goes to the `tell` callback of `Host`.
+        The report goes to the `tell` callback of `FunctionServer`.
         """

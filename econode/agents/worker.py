@@ -301,14 +301,14 @@ def _serve_for_pool(
     from pathlib import Path
 
     from econode.agents import serving
-    from econode.agents.functions import Prepared
+    from econode.agents.functions import TaskFunction
 
     pipes = _Pipes(output)
     try:
         if main and target.startswith("__main__:"):
             import_main_path(main)
         function = serving.load(target, Path(folder))
-        run = Prepared(function)
+        run = TaskFunction(function)
     except (serving.CannotServe, TypeError) as error:
         detail = f"{target}: {error}" if isinstance(error, TypeError) else str(error)
         pipes.reply(STATUS_UNREACHABLE, _encode_detail(detail))
@@ -396,7 +396,7 @@ def _call(
 ) -> tuple[bytes, bytes]:
     # Commands need neither, so they are imported late.
     from econode.agents import calling
-    from econode.agents.functions import Prepared
+    from econode.agents.functions import TaskFunction
 
     try:
         if target not in functions:
@@ -404,7 +404,7 @@ def _call(
             function = getattr(importlib.import_module(module), name)
             if not callable(function):
                 raise TypeError(f"{target} is not callable")
-            functions[target] = Prepared(function)
+            functions[target] = TaskFunction(function)
     except MemoryError:
         return STATUS_MEMORY, b"out of memory while importing"
     except BaseException as error:  # importing runs user code, which may raise anything

@@ -23,7 +23,7 @@ _TRANSIENT_SIGNALS = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGH
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class ChildExit:
     """How a worker's child ended. `code` is its exit code: negative for a signal, None if unknown.
     `strays` counts the processes that outlived it."""
 
@@ -42,15 +42,15 @@ class Ended:
         return f"exit code {self.code}"
 
 
-def parse_exit_report(line: bytes) -> Ended:
+def parse_exit_report(line: bytes) -> ChildExit:
     """Parse the supervisor's report. The line is empty if the supervisor itself was killed."""
     try:
         report = json.loads(line)
-        return Ended(
+        return ChildExit(
             int(report["code"]), int(report["strays"]), bool(report.get("exceeded_memory"))
         )
     except ValueError:
-        return Ended(None)
+        return ChildExit(None)
 
 
 def decode_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFailed:
@@ -74,7 +74,7 @@ def decode_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFa
     return RunFailed("crashed", text)
 
 
-def make_exit_failure(ended: Ended, errors: str, limits: object) -> RunFailed:
+def make_exit_failure(ended: ChildExit, errors: str, limits: object) -> RunFailed:
     """Make the failure for a process that ended without output. `errors` is the end of its standard
     error."""
     if ended.exceeded_memory:

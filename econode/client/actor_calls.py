@@ -7,7 +7,7 @@ from typing import Any
 
 from econode.actor import ActorRef
 from econode.client import transport
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import ActorFailed, Error, NoAnswer, Refused
 
 CALL_S = 30.0
@@ -15,7 +15,7 @@ CALL_S = 30.0
 
 
 def refer(
-    caller: Caller,
+    caller: ApiCaller,
     address: str,
     seconds: float,
     key: str | None,
@@ -38,12 +38,12 @@ def refer(
     return ActorRef(address, partial(deliver, "call"), partial(deliver, "send"))
 
 
-def refer_blocking(caller: Caller, address: str, seconds: float, key: str | None) -> ActorRef:
+def refer_blocking(caller: ApiCaller, address: str, seconds: float, key: str | None) -> ActorRef:
     """Make a reference to an actor whose calls block until the reply arrives."""
     return refer(caller, address, seconds, key, transport.finish)
 
 
-async def _post_message(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any:
+async def _post_message(caller: ApiCaller, verb: str, body: dict[str, Any], key: str) -> Any:
     # Imported late, since most programs call no actor.
     from econode.formats.actor_values import encode
 

@@ -32,7 +32,7 @@ class Address:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class NodeAddress:
     """The settings for finding a node: its API's `url` and access `token`, or else its data
     directory (`home`)."""
 
@@ -61,7 +61,9 @@ def make_url(address: str, port: int) -> str:
     return f"http://{host}:{port}"
 
 
-def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str | None) -> Place:
+def make_place(
+    home: str | os.PathLike[str] | None, url: str | None, token: str | None
+) -> NodeAddress:
     """Make the settings for finding a node. `home` defaults to ECONODE_HOME, then ~/.econode.
     Raises Error if an argument is an empty string. That would otherwise count as omitted, and
     silently select the default node, or its owner's token with all rights."""
@@ -71,7 +73,7 @@ def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str 
             remedy = f"give one, or pass None for {default}"
             raise Error("invalid-option", f"expected a {name}, got {value!r}", name, remedy)
     chosen = home or os.environ.get("ECONODE_HOME") or "~/.econode"
-    return Place(Path(chosen).expanduser(), url, token or read_token_variable())
+    return NodeAddress(Path(chosen).expanduser(), url, token or read_token_variable())
 
 
 def read_token_variable() -> str | None:

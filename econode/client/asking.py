@@ -7,7 +7,7 @@ auctions and keeps their ledger. This module is behind `node.ask_for` and `node.
 
 from typing import Any, Literal, TypedDict
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import Refused, TaskFailed
 from econode.work import (
     Accept,
@@ -58,7 +58,7 @@ class Explained(Result):
     committee: str
 
 
-async def plan(caller: Caller, capability: str, data: Input, wishes: Wishes) -> dict[str, Any]:
+async def plan(caller: ApiCaller, capability: str, data: Input, wishes: Wishes) -> dict[str, Any]:
     """Ask the node how it would auction and verify a task, without submitting the task."""
     params, body = _make_request(caller, capability, wishes)
     body["input_bytes"] = len(read_input(data))
@@ -66,7 +66,7 @@ async def plan(caller: Caller, capability: str, data: Input, wishes: Wishes) -> 
 
 
 async def ask_for(
-    caller: Caller,
+    caller: ApiCaller,
     capability: str,
     data: Input,
     wishes: Wishes,
@@ -94,7 +94,7 @@ async def ask_for(
     return await _wait(caller, submitted, accept)
 
 
-async def _wait(caller: Caller, submitted: dict[str, Any], accept: Accept | None) -> Explained:
+async def _wait(caller: ApiCaller, submitted: dict[str, Any], accept: Accept | None) -> Explained:
     chosen_plan = submitted["plan"]
     result = await wait_behind(
         caller.at(chosen_plan["committee"]), submitted["task"], accept, submitted["position"]
@@ -105,7 +105,7 @@ async def _wait(caller: Caller, submitted: dict[str, Any], accept: Accept | None
 
 
 def _make_request(
-    caller: Caller, capability: str, wishes: Wishes
+    caller: ApiCaller, capability: str, wishes: Wishes
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the query parameters and the JSON body for `/v1/ask` or `/v1/ask/plan`."""
     body: dict[str, Any] = {"capability": capability, **wishes}

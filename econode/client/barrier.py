@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from econode.client.cell import Cell, Patience
+from econode.client.cell import CellHandle, Patience
 from econode.client.lease import RELEASE_S_MAX
 from econode.client.transport import finish
 from econode.errors import Error
@@ -49,7 +49,7 @@ class Barrier:
     """One participant's wait at a distributed barrier. Callers that give the same `party` name
     count as one participant."""
 
-    def __init__(self, cell: Cell, parties: int, party: str | None) -> None:
+    def __init__(self, cell: CellHandle, parties: int, party: str | None) -> None:
         self._cell = cell
         self._parties = parties
         self._fencing_token = 0

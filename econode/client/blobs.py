@@ -3,13 +3,13 @@
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 
 BATCH_INPUTS_MAX, BATCH_BYTES_MAX = 64, 1 << 20
 """The most inputs, and the most bytes, that one `PUT /v1/blobs/several` accepts."""
 
 
-async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
+async def put_all(caller: ApiCaller, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
     """Upload the inputs of tasks to the node, encrypted if `sealed`. Returns their digests in the
     same order."""
     params = {"sealed": "true"} if sealed else None

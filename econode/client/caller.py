@@ -16,15 +16,15 @@ from functools import partial
 from typing import Any
 
 from econode.client.address import Address
-from econode.client.committee_watch import UNREACHABLE_CODES, CommitteeWatch, Outage, Wait
+from econode.client.committee_watch import UNREACHABLE_CODES, CommitteeWait, CommitteeWatch, Outage
 from econode.client.transport import (
     CONNECT_S_MAX,
-    Answer,
-    Blocking,
-    Request,
+    BlockingTransport,
+    HttpRequest,
+    HttpResponse,
+    HttpTransport,
     Step,
-    Transport,
-    Upload,
+    UploadBody,
     finish,
     tell_late,
 )
@@ -46,7 +46,7 @@ _EARLY_REFUSAL_STATUSES = frozenset({401, 403, 421})
 gets one, it remains unknown whether an earlier attempt took effect."""
 
 
-class Caller:
+class ApiCaller:
     """Sends authenticated requests to one node, with retries.
 
     Args:
@@ -61,7 +61,7 @@ class Caller:
     def __init__(
         self,
         find: Callable[[], Address],
-        transport: Transport,
+        transport: HttpTransport,
         committee: str | None,
         patience_s: float | None = None,
     ) -> None:
@@ -73,12 +73,12 @@ class Caller:
         self._address: Address | None = None
         self._watch: CommitteeWatch | None = None
 
-    def report_outages(self, tell: Callable[[str], None], transport: Blocking) -> None:
+    def report_outages(self, tell: Callable[[str], None], transport: BlockingTransport) -> None:
         """Call `tell`, from another thread, when a request waits for an unreachable committee.
 
         That thread asks the node through `transport`.
         """
-        asker = Caller(self._find_address, transport, None, patience_s=0)
+        asker = ApiCaller(self._find_address, transport, None, patience_s=0)
         self._watch = CommitteeWatch(partial(_find_outage, asker), tell)
 
     def ignore_outages(self) -> None:
@@ -86,10 +86,12 @@ class Caller:
         self._watch = None
 
     @contextmanager
-    def awaiting(self, key: str | None = None, *, is_watched: bool = True) -> Iterator[Wait]:
+    def awaiting(
+        self, key: str | None = None, *, is_watched: bool = True
+    ) -> Iterator[CommitteeWait]:
         """Report an outage that delays the block, which waits for the request with the idempotency
         `key`, or without one for the committee's log to go on."""
-        wait = Wait(self.committee, key)
+        wait = CommitteeWait(self.committee, key)
         if self._watch is None or not is_watched:
             yield wait
         else:
@@ -103,7 +105,7 @@ class Caller:
             return shorten_peer_ids(text, names["chosen"], names["heard"])
         return text
 
-    def at(self, committee: str) -> "Caller":
+    def at(self, committee: str) -> "ApiCaller":
         """Return a copy of this client that addresses its requests to another committee (a group of
         nodes with its own ledger) that the same node takes part in. Both copies share their HTTP
         connections."""
@@ -114,9 +116,9 @@ class Caller:
 
     @property
     def is_async(self) -> bool:
-        return not isinstance(self._transport, Blocking)
+        return not isinstance(self._transport, BlockingTransport)
 
-    def in_background(self) -> "Caller":
+    def in_background(self) -> "ApiCaller":
         """Return a blocking copy of this client for another thread, which reports no outages."""
         other = copy(self)
         other._transport, other._watch = self._transport.blocking, None
@@ -155,10 +157,10 @@ class Caller:
         path: str,
         params: Mapping[str, Any] | None = None,
         *,
-        content: bytes | Upload = b"",
+        content: bytes | UploadBody = b"",
         key: str | None = None,
         answer_s: float | None = None,
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send a request, with retries, and return the response. `answer_s` is the read timeout.
 
         Raises Refused, NotRunning or NoAnswer.
@@ -183,7 +185,7 @@ class Caller:
                         lost_response = failure
                     await self._wait_before_retry(failure, started_at, lost_response)
 
-    async def post_once(self, path: str, body: Any, answer_s: float) -> Answer:
+    async def post_once(self, path: str, body: Any, answer_s: float) -> HttpResponse:
         """Send a request that each repeat would pay for anew. Its response may be an error's.
 
         Raises NotRunning or NoAnswer.
@@ -210,9 +212,9 @@ class Caller:
 
     async def open_socket(self, path: str, params: Mapping[str, Any], subprotocol: str) -> Upgraded:
         """Open a WebSocket, for a blocking client. Raises Refused, NotRunning or NoAnswer."""
-        assert isinstance(self._transport, Blocking)
+        assert isinstance(self._transport, BlockingTransport)
         request = await self._build_request("GET", path, params, make_handshake(subprotocol), b"")
-        if isinstance(opened := self._transport.upgrade(request), Answer):
+        if isinstance(opened := self._transport.upgrade(request), HttpResponse):
             raise _convert_error_response(request, opened)
         return opened
 
@@ -230,7 +232,7 @@ class Caller:
         request = await self._build_request(method, path, params, {}, content or b"", answer_s)
         async with aclosing(self._transport.stream(request)) as pieces:
             async for piece in pieces:
-                if isinstance(piece, Answer):
+                if isinstance(piece, HttpResponse):
                     raise read_refusal(piece.status, piece.content)
                 yield piece
 
@@ -295,7 +297,7 @@ class Caller:
         self._address = None  # look it up again, to notice a hung or stopped node
         await self._transport.sleep(REPEAT_S)
 
-    def _address_to(self, params: Mapping[str, Any] | None) -> "Caller":
+    def _address_to(self, params: Mapping[str, Any] | None) -> "ApiCaller":
         """The client for the committee that a request's query names."""
         committee = (params or {}).get("committee") or self.committee
         return self if committee == self.committee else self.at(committee)
@@ -329,9 +331,9 @@ class Caller:
         path: str,
         params: Mapping[str, Any] | None,
         headers: Mapping[str, str],
-        content: bytes | Upload,
+        content: bytes | UploadBody,
         answer_s: float | None = None,
-    ) -> Request:
+    ) -> HttpRequest:
         address = self._address  # another thread may reset it
         if address is None:
             address = self._address = await self._look()
@@ -339,13 +341,13 @@ class Caller:
         if method == "POST":
             authorised |= name_hirer()
         query = {"committee": self.committee, **(params or {})}
-        return Request(method, address.url + path, authorised, query, content, answer_s)
+        return HttpRequest(method, address.url + path, authorised, query, content, answer_s)
 
     async def _look(self) -> Address:
         """Find the node's address and check the identity of the server there, so that the API token
         is not sent to another program by mistake."""
         address = self._find_address()
-        request = Request("GET", f"{address.url}/health", {}, {}, answer_s=CONNECT_S_MAX)
+        request = HttpRequest("GET", f"{address.url}/health", {}, {}, answer_s=CONNECT_S_MAX)
         try:
             peer_id = json.loads((await self._transport.ask(request)).content)["peer_id"]
         except NoAnswer as error:  # only the health check was lost; the request was not sent
@@ -371,7 +373,7 @@ def name_hirer() -> dict[str, str]:
     return {}
 
 
-def _find_outage(asker: Caller, committee: str, keys: Sequence[str]) -> Outage | None:
+def _find_outage(asker: ApiCaller, committee: str, keys: Sequence[str]) -> Outage | None:
     """The committee's outage for which one of these requests waits; without `keys`, any outage.
 
     It is None too if the node does not say, as to a token without the right to read. The request
@@ -395,7 +397,7 @@ def _is_proxy_error(refusal: Refused) -> bool:
     return refusal.type == "unexpected-answer" and (refusal.status >= 500 or refusal.status == 408)
 
 
-def _convert_error_response(request: Request, answer: Answer) -> Refused | NoAnswer:
+def _convert_error_response(request: HttpRequest, answer: HttpResponse) -> Refused | NoAnswer:
     """Convert an HTTP error response to an exception: `NoAnswer` if the request may still take
     effect, otherwise `Refused`."""
     refusal = read_refusal(answer.status, answer.content)
@@ -409,7 +411,7 @@ def _convert_error_response(request: Request, answer: Answer) -> Refused | NoAns
 
 
 async def read_events(
-    pieces: AsyncGenerator[bytes | Answer, None], *, heartbeats: bool = False
+    pieces: AsyncGenerator[bytes | HttpResponse, None], *, heartbeats: bool = False
 ) -> AsyncGenerator[tuple[str, str, bytes], None]:
     """Parse a server-sent event stream into (id, name, data). Raises Refused for an error
     response."""
@@ -417,7 +419,7 @@ async def read_events(
     partial_line: list[bytes] = []
     async with aclosing(pieces):
         async for piece in pieces:
-            if isinstance(piece, Answer):
+            if isinstance(piece, HttpResponse):
                 raise read_refusal(piece.status, piece.content)
             # Split only at CR and LF: other line separators may occur in users' texts.
             first, *others = piece.split(b"\n")

@@ -9,7 +9,7 @@ from contextlib import aclosing
 from typing import Any
 from urllib.parse import quote
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.verdicts import judge
 from econode.errors import Error, InputRejected, NoAnswer, NotAccepted, Refused
 from econode.formats.failure_codes import RETRIES_MAX
@@ -52,7 +52,7 @@ def find_id(result: Result | CallResult | str) -> str:
 
 
 async def call(
-    caller: Caller,
+    caller: ApiCaller,
     capability: str,
     data: Input,
     key: str | None,
@@ -88,7 +88,7 @@ async def call(
 
 
 async def _buy(
-    caller: Caller, capability: str, content: bytes, params: Mapping[str, Any], key: str | None
+    caller: ApiCaller, capability: str, content: bytes, params: Mapping[str, Any], key: str | None
 ) -> CallResult:
     try:
         answer = await caller.send(
@@ -103,7 +103,7 @@ async def _buy(
     return result
 
 
-async def stream(caller: Caller, capability: str, data: Input) -> AsyncGenerator[bytes, None]:
+async def stream(caller: ApiCaller, capability: str, data: Input) -> AsyncGenerator[bytes, None]:
     path = _make_path(capability)
     content = read_input(data)
     source = caller.download(path, {"by": "stream"}, content=content, answer_s=CALL_S_MAX)

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import Error, Refused
 
 PATH = "/v1/cells/value"
@@ -56,13 +56,13 @@ class Patience:
         return max(0.0, self._expires_at - time.monotonic())
 
 
-class Cell:
+class CellHandle:
     """Access to one cell, a small named value that all nodes of a committee agree on.
 
     A read may be stale if the node lags. A `swap` that expects the stale revision then fails.
     """
 
-    def __init__(self, caller: Caller, name: str, owner: str | None) -> None:
+    def __init__(self, caller: ApiCaller, name: str, owner: str | None) -> None:
         self.name = name
         self._caller = caller
         self._params = {"name": name, "owner": owner}

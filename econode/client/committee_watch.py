@@ -34,7 +34,7 @@ those requests waits. Without keys, it returns any outage of that committee."""
 
 
 @dataclass(eq=False)
-class Wait:
+class CommitteeWait:
     """A request under way with the idempotency `key`; without one, a wait for the log to go on."""
 
     committee: str
@@ -56,7 +56,7 @@ class CommitteeWatch:
     def __init__(self, find_outage: FindOutage, tell: Callable[[str], None]) -> None:
         self._find_outage = find_outage
         self._tell = tell
-        self._waits: set[Wait] = set()
+        self._waits: set[CommitteeWait] = set()
         self._told_positions: dict[str, int] = {}
         self._thread: threading.Thread | None = None
 
@@ -64,7 +64,7 @@ class CommitteeWatch:
         return type(self), (self._find_outage, self._tell)
 
     @contextmanager
-    def cover(self, wait: Wait) -> Iterator[None]:
+    def cover(self, wait: CommitteeWait) -> Iterator[None]:
         """Watch `wait` during the block."""
         self._waits.add(wait)
         try:
@@ -91,10 +91,10 @@ class CommitteeWatch:
             if self._list_own_waits():  # one began just now, and took this thread for running
                 self._start()
 
-    def _list_own_waits(self) -> list[Wait]:
+    def _list_own_waits(self) -> list[CommitteeWait]:
         return [wait for wait in self._waits.copy() if wait.pid == os.getpid()]
 
-    def _poll(self, due: list[Wait]) -> None:
+    def _poll(self, due: list[CommitteeWait]) -> None:
         """Ask about the waits of one committee that are due longest. Others follow a tick later."""
         if not due:
             return

@@ -5,7 +5,7 @@ import operator
 import re
 from dataclasses import dataclass
 
-from econode.client.cell import Cell
+from econode.client.cell import CellHandle
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Count:
     fence: int
 
 
-async def add(cell: Cell, amount: int) -> Count:
+async def add(cell: CellHandle, amount: int) -> Count:
     """Add `amount` atomically to the shared counter that is stored in `cell`. A missing counter
     starts at 0."""
     amount = operator.index(amount)

@@ -5,11 +5,11 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from typing import Any
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 
 
 async def follow_data(
-    caller: Caller, params: Mapping[str, Any]
+    caller: ApiCaller, params: Mapping[str, Any]
 ) -> AsyncGenerator[dict[str, Any], None]:
     """Yield the `peer_id`, `key` and `value` of each change. `value` is None if it was removed.
 

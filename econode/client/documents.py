@@ -9,7 +9,7 @@ from contextlib import aclosing
 from typing import Any
 
 from econode import responses
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.memory import AsyncMemory, check_copies
 
 
@@ -17,7 +17,7 @@ class AsyncDocument:
     """Async client of one shared document, as `node.document(NAME, SPACE)`. Each change is on
     this node's disk when its call returns."""
 
-    def __init__(self, caller: Caller, name: str, space: str) -> None:
+    def __init__(self, caller: ApiCaller, name: str, space: str) -> None:
         self._caller = caller
         self._params = {"space": space, "name": name}
 

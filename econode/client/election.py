@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from typing import Any
 
-from econode.client.cell import Cell, Patience
+from econode.client.cell import CellHandle, Patience
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,13 +23,13 @@ class Leader:
     fence: int
 
 
-async def find(cell: Cell) -> Leader | None:
+async def find(cell: CellHandle) -> Leader | None:
     """Return the current leader of an election, or None if there is no leader. `cell` is the shared
     value that stores the election."""
     return _parse_leader(cell, await cell.read())
 
 
-async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
+async def follow(cell: CellHandle) -> AsyncGenerator[Leader | None, None]:
     """Yield the leader of an election, at once and after each change. `cell` is the shared value
     that stores the election."""
     stored = await cell.read()
@@ -40,7 +40,7 @@ async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
             stored = await cell.watch(revision, Patience(None))
 
 
-def _parse_leader(cell: Cell, stored: Any) -> Leader | None:
+def _parse_leader(cell: CellHandle, stored: Any) -> Leader | None:
     if not stored["revision"]:
         return None
     if stored["text"] is None or stored["left_ms"] is None:

@@ -17,9 +17,9 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.namespace import Namespace
-from econode.client.transport import Upload
+from econode.client.transport import UploadBody
 from econode.errors import Refused
 from econode.formats.file_list import NamedFile, check_name, encode_with_files
 from econode.machine.syncing import open_atomic
@@ -36,7 +36,7 @@ ProgressCallback = Callable[[str, int, int], None]
 class AsyncFiles:
     """Async client of the files that tasks read and return, as `node.files`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
 
     async def put(self, path: str | PathLike[str], *, sealed: bool = False) -> NamedFile:
@@ -108,7 +108,7 @@ files = Namespace(AsyncFiles)
 
 
 async def upload(
-    caller: Caller, path: str | PathLike[str], sealed: bool, tell: ProgressCallback | None = None
+    caller: ApiCaller, path: str | PathLike[str], sealed: bool, tell: ProgressCallback | None = None
 ) -> NamedFile:
     """Copy a file to the node, unless the node has this version of it. `tell` gets the progress.
     Raises OSError."""
@@ -126,13 +126,13 @@ async def upload(
             return _name(plan["file"], name)
         age_ns = time.time_ns() - file_stat.st_ctime_ns
         params["mark"] = version_digest if age_ns > _SETTLED_NS else None
-    content = Upload(partial(_read_pieces, Path(path), file_stat, tell), file_stat.st_size)
+    content = UploadBody(partial(_read_pieces, Path(path), file_stat, tell), file_stat.st_size)
     answer = await caller.send("PUT", _CONTENT_PATH, params, content=content)
     return _name(json.loads(answer.content), name)
 
 
 async def try_fetch(
-    caller: Caller,
+    caller: ApiCaller,
     file: NamedFile,
     task: str | None,
     tell: ProgressCallback | None = None,
@@ -151,7 +151,7 @@ async def try_fetch(
 
 
 async def download(
-    caller: Caller,
+    caller: ApiCaller,
     file: NamedFile,
     task: str | None,
     write: Callable[[bytes], object],
@@ -170,7 +170,7 @@ async def download(
                 tell("saving", saved_bytes, file.size)
 
 
-async def takes_files(caller: Caller, capability: str) -> bool:
+async def takes_files(caller: ApiCaller, capability: str) -> bool:
     """Return whether the capability is a command that takes its input as a file."""
     try:
         response = await caller.ask_json("GET", "/v1/files/inputs", {"capability": capability})
@@ -183,7 +183,7 @@ class InputUploader:
     """Uploads inputs as files, if the capability is a command that takes its input as a file."""
 
     def __init__(
-        self, caller: Caller, capability: str, params: Mapping[str, object] | None, sealed: bool
+        self, caller: ApiCaller, capability: str, params: Mapping[str, object] | None, sealed: bool
     ) -> None:
         self._caller = caller
         self._capability = capability

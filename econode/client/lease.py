@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
-from econode.client.cell import SHOWN_CHARS_MAX, Cell, Patience
+from econode.client.cell import SHOWN_CHARS_MAX, CellHandle, Patience
 from econode.client.transport import finish
 from econode.errors import Error, LeaseLost, NoAnswer, NotRunning, Refused
 
@@ -44,7 +44,7 @@ class Lease:
             protected resource, which should reject tokens lower than the highest it has seen.
     """
 
-    def __init__(self, cell: Cell, seconds: float, value: str | None = None) -> None:
+    def __init__(self, cell: CellHandle, seconds: float, value: str | None = None) -> None:
         if not LEASE_S_MIN <= seconds < float("inf"):
             detail = f"expected a lease of at least {LEASE_S_MIN} s, got {seconds} s"
             remedy = f"pass a finite number of seconds, {LEASE_S_MIN} or more"

@@ -10,7 +10,7 @@ from contextlib import aclosing
 from typing import Any, Literal, Unpack
 
 from econode import responses
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.notes import (
     Moment,
     Note,
@@ -44,7 +44,7 @@ class TooFewCopies(Error):
 class AsyncMemory:
     """Async client of one space of notes, as `node.memory(NAME)`."""
 
-    def __init__(self, caller: Caller, space: str) -> None:
+    def __init__(self, caller: ApiCaller, space: str) -> None:
         self._caller = caller
         self._space = space
 

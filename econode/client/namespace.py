@@ -15,7 +15,7 @@ and `make generate` adds its blocking version to `Node`.
 from collections.abc import Callable
 from typing import Any, Generic, Self, TypeVar, overload
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 
 T = TypeVar("T")
 
@@ -26,10 +26,10 @@ class Namespace(Generic[T]):
 
     Args:
         kind: The feature's async class. Each access to the attribute makes a new instance from the
-            node's `Caller`, so the class must keep no state of its own.
+            node's `ApiCaller`, so the class must keep no state of its own.
     """
 
-    def __init__(self, kind: Callable[[Caller], T]) -> None:
+    def __init__(self, kind: Callable[[ApiCaller], T]) -> None:
         self.kind = kind
 
     @overload

@@ -1,14 +1,14 @@
 """The client of the node's overview (credits, offers, tasks that need attention) and nicknames."""
 
 from econode import responses
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.namespace import Namespace
 
 
 class AsyncOwner:
     """Async client of what the dashboard's front page shows, as `node.owner`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
 
     async def overview(self) -> responses.Overview:

@@ -8,23 +8,23 @@ from urllib.parse import urlencode, urlsplit
 from econode.client.transport import (
     ANSWER_S_MAX,
     CONNECT_S_MAX,
-    Answer,
-    Blocking,
-    Request,
+    BlockingTransport,
+    HttpRequest,
+    HttpResponse,
     tell_late,
 )
 from econode.client.websocket import Upgraded
 from econode.errors import NoAnswer, NotRunning
 
 
-class PlainTransport(Blocking):
+class PlainTransport(BlockingTransport):
     """Opens a connection without TLS for each request, which is cheap on one machine."""
 
-    async def ask(self, request: Request) -> Answer:
+    async def ask(self, request: HttpRequest) -> HttpResponse:
         with closing(_connect(request)) as connection:
             return _exchange(connection, request)
 
-    def upgrade(self, request: Request) -> Upgraded | Answer:
+    def upgrade(self, request: HttpRequest) -> Upgraded | HttpResponse:
         with ExitStack() as cleanup:
             connection = cleanup.enter_context(closing(_connect(request)))
             answer = _exchange(connection, request)
@@ -33,7 +33,7 @@ class PlainTransport(Blocking):
             return Upgraded(connection.sock, cleanup.pop_all().close)
 
 
-def _connect(request: Request) -> HTTPConnection:
+def _connect(request: HttpRequest) -> HTTPConnection:
     try:
         connection = HTTPConnection(urlsplit(request.url).netloc, timeout=CONNECT_S_MAX)
         connection.connect()
@@ -45,7 +45,7 @@ def _connect(request: Request) -> HTTPConnection:
     return connection
 
 
-def _exchange(connection: HTTPConnection, request: Request) -> Answer:
+def _exchange(connection: HTTPConnection, request: HttpRequest) -> HttpResponse:
     assert isinstance(request.content, bytes)
     query = urlencode({name: value for name, value in request.params.items() if value is not None})
     target = f"{urlsplit(request.url).path}?{query}"
@@ -53,7 +53,7 @@ def _exchange(connection: HTTPConnection, request: Request) -> Answer:
         connection.request(request.method, target, request.content or None, request.headers)
         with connection.getresponse() as response:
             headers = {name.lower(): value for name, value in response.getheaders()}
-            return Answer(response.status, response.read(), headers)
+            return HttpResponse(response.status, response.read(), headers)
     except TimeoutError as error:
         raise tell_late(request) from error
     except (OSError, HTTPException) as error:

@@ -6,14 +6,14 @@ from typing import Any
 from urllib.parse import quote
 
 from econode import responses
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.namespace import Namespace
 
 
 class AsyncPolls:
     """Async client of polls, as `node.polls`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
 
     async def open(

@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from econode import responses
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.namespace import Namespace
 
 _DEFAULT_RESERVE_CREDITS = 1_000
@@ -18,7 +18,7 @@ _DEFAULT_RESERVE_CREDITS = 1_000
 class AsyncRulebook:
     """Async client of a committee's changeable rules and its allowances, as `node.rules`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
 
     async def get(self) -> responses.Rules:

@@ -1,8 +1,8 @@
 """Async and blocking HTTP transports with the same coroutine interface.
 
-The rest of the client is written once, with `await`. The transport `Waiting` runs it on asyncio or
-trio. The transport `Blocking` never suspends, so the function `finish` can run the same coroutines
-without an event loop.
+The rest of the client is written once, with `await`. The transport `AsyncTransport` runs it on
+asyncio or trio. The transport `BlockingTransport` never suspends, so the function `finish` can run
+the same coroutines without an event loop.
 """
 
 import os
@@ -56,7 +56,7 @@ Step = Callable[[], Coroutine[Any, Any, None]]
 
 
 @dataclass(frozen=True, slots=True)
-class Upload:
+class UploadBody:
     """A request body of `size` bytes. `read` yields it in pieces, and is called again for each
     retry."""
 
@@ -69,7 +69,7 @@ class Upload:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class HttpRequest:
     """An HTTP request to the node.
 
     Query `params` that are None are left out. `answer_s` is the read timeout in seconds, by default
@@ -80,12 +80,12 @@ class Request:
     url: str
     headers: Mapping[str, str]
     params: Mapping[str, Any]
-    content: bytes | Upload = b""
+    content: bytes | UploadBody = b""
     answer_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HttpResponse:
     """An HTTP response from the node."""
 
     status: int
@@ -93,7 +93,7 @@ class Answer:
     headers: Mapping[str, str]
 
 
-class Transport(Protocol):
+class HttpTransport(Protocol):
     """The interface of an HTTP client for the node's API.
 
     Methods raise NotRunning if the request was not sent, and NoAnswer if it was sent but got no
@@ -101,14 +101,14 @@ class Transport(Protocol):
     """
 
     @property
-    def blocking(self) -> "Blocking":
+    def blocking(self) -> "BlockingTransport":
         """The transport for this one's background threads."""
 
-    async def ask(self, request: Request) -> Answer: ...
+    async def ask(self, request: HttpRequest) -> HttpResponse: ...
 
-    def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
+    def stream(self, request: HttpRequest) -> AsyncGenerator[bytes | HttpResponse, None]:
         """Yield the response body in chunks as they arrive, or, for an HTTP error status, the whole
-        response as one `Answer`."""
+        response as one `HttpResponse`."""
 
     async def sleep(self, seconds: float) -> None: ...
 
@@ -148,7 +148,7 @@ class _Pools(Generic[Http]):
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self._make_client, self._verify)
 
-    def get_client(self, request: Request, is_stream: bool = False) -> Http:
+    def get_client(self, request: HttpRequest, is_stream: bool = False) -> Http:
         """Return the httpx client for a request.
 
         Ordinary requests share CONNECTIONS_MAX connections. Three kinds of requests use a separate
@@ -191,11 +191,11 @@ class _Lines:
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self._verify,)
 
-    async def ask(self, request: Request, is_async: bool) -> Answer | None:
+    async def ask(self, request: HttpRequest, is_async: bool) -> HttpResponse | None:
         """Send a request on the line; None if it must use HTTP. Raises NoAnswer."""
         base, prefix, rest = request.url.rpartition("/v1/")
         content = request.content
-        if isinstance(content, Upload) or not FREQUENT.fullmatch(f"{request.method} {rest}"):
+        if isinstance(content, UploadBody) or not FREQUENT.fullmatch(f"{request.method} {rest}"):
             return None
         from econode.client.request_line import encode_request
 
@@ -215,7 +215,7 @@ class _Lines:
             raise tell_late(request) from None
         except ConnectionError as error:
             raise _tell_lost(request, error) from None
-        return response and Answer(*response)
+        return response and HttpResponse(*response)
 
     def close(self) -> None:
         _close_lines(self._lines)
@@ -233,18 +233,18 @@ class _Lines:
 
             _, base, authorization = key
             headers = {"authorization": authorization, **make_handshake(request_line.SUBPROTOCOL)}
-            opening = Request("GET", base + request_line.PATH, headers, {})
+            opening = HttpRequest("GET", base + request_line.PATH, headers, {})
             new = request_line.RequestLine(partial(_connect_line, self._verify, opening))
             line = self._lines.setdefault(key, new)
         return line
 
 
-def _connect_line(verify: SSLContext | bool, opening: Request) -> Upgraded | None:
+def _connect_line(verify: SSLContext | bool, opening: HttpRequest) -> Upgraded | None:
     """None if the WebSocket is refused. Raises NotRunning or NoAnswer."""
     with ExitStack() as cleanup:
-        transport = Blocking(verify)
+        transport = BlockingTransport(verify)
         cleanup.callback(lambda: finish(transport.close()))
-        if isinstance(opened := transport.upgrade(opening), Answer):
+        if isinstance(opened := transport.upgrade(opening), HttpResponse):
             return None
         cleanup.callback(opened.close)
         return Upgraded(opened.socket, cleanup.pop_all().close)
@@ -256,7 +256,7 @@ def _close_lines(lines: "dict[tuple[int, str, str], RequestLine]") -> None:
             line.close()
 
 
-class Waiting:
+class AsyncTransport:
     """The async HTTP transport, for asyncio or trio."""
 
     def __init__(self, verify: SSLContext | bool) -> None:
@@ -264,18 +264,18 @@ class Waiting:
         is False, which avoids loading certificates."""
         self.verify = verify
         self._pools: _Pools[httpx.AsyncClient] = _Pools(_make_async_client, verify)
-        self.blocking = Blocking(verify)
+        self.blocking = BlockingTransport(verify)
         self._lines = _Lines(verify)
 
-    async def ask(self, request: Request) -> Answer:
+    async def ask(self, request: HttpRequest) -> HttpResponse:
         if quick := await self._lines.ask(request, is_async=True):
             return quick
         with _translate_errors(request):
             client = self._pools.get_client(request)
             answer = await client.request(**_to_httpx_arguments(request, is_async=True))
-            return Answer(answer.status_code, answer.content, answer.headers)
+            return HttpResponse(answer.status_code, answer.content, answer.headers)
 
-    async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
+    async def stream(self, request: HttpRequest) -> AsyncGenerator[bytes | HttpResponse, None]:
         import httpx
 
         with _translate_errors(request):
@@ -283,7 +283,7 @@ class Waiting:
                 **_to_httpx_arguments(request)
             ) as answer:
                 if answer.status_code >= 400:
-                    yield Answer(answer.status_code, await answer.aread(), answer.headers)
+                    yield HttpResponse(answer.status_code, await answer.aread(), answer.headers)
                     return
                 pieces = answer.aiter_bytes()
                 try:
@@ -316,7 +316,7 @@ class Waiting:
             await client.aclose()
 
 
-class Blocking:
+class BlockingTransport:
     """The blocking HTTP transport. Its coroutines never suspend, so they need no event loop."""
 
     def __init__(self, verify: SSLContext | bool) -> None:
@@ -325,33 +325,33 @@ class Blocking:
         self._lines = _Lines(verify)
 
     @property
-    def blocking(self) -> "Blocking":
+    def blocking(self) -> "BlockingTransport":
         return self
 
-    async def ask(self, request: Request) -> Answer:
+    async def ask(self, request: HttpRequest) -> HttpResponse:
         if quick := await self._lines.ask(request, is_async=False):
             return quick
         with _translate_errors(request):
             answer = self._pools.get_client(request).request(**_to_httpx_arguments(request))
-            return Answer(answer.status_code, answer.content, answer.headers)
+            return HttpResponse(answer.status_code, answer.content, answer.headers)
 
-    async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
+    async def stream(self, request: HttpRequest) -> AsyncGenerator[bytes | HttpResponse, None]:
         client = self._pools.get_client(request, is_stream=True)
         with _translate_errors(request), client.stream(**_to_httpx_arguments(request)) as answer:
             if answer.status_code >= 400:
-                yield Answer(answer.status_code, answer.read(), answer.headers)
+                yield HttpResponse(answer.status_code, answer.read(), answer.headers)
                 return
             for piece in answer.iter_bytes():
                 yield piece
 
-    def upgrade(self, request: Request) -> Upgraded | Answer:
+    def upgrade(self, request: HttpRequest) -> Upgraded | HttpResponse:
         """Ask for a WebSocket. Returns the server's response if it refuses."""
         client = self._pools.get_client(request, is_stream=True)
         with _translate_errors(request):
             answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
             if answer.status_code != 101:
                 with closing(answer):
-                    return Answer(answer.status_code, answer.read(), answer.headers)
+                    return HttpResponse(answer.status_code, answer.read(), answer.headers)
         return Upgraded(answer.extensions["network_stream"].get_extra_info("socket"), answer.close)
 
     async def sleep(self, seconds: float) -> None:
@@ -373,7 +373,8 @@ class Blocking:
 
 
 def finish(work: Awaitable[T]) -> T:
-    """Run a coroutine that uses the `Blocking` transport to completion, and return its result."""
+    """Run a coroutine that uses the `BlockingTransport` transport to completion, and return its
+    result."""
     try:
         work.__await__().send(None)
     except StopIteration as end:
@@ -383,7 +384,8 @@ def finish(work: Awaitable[T]) -> T:
 
 
 def iterate(source: AsyncGenerator[T, None]) -> Iterator[T]:
-    """Turn an async generator that uses the `Blocking` transport into an ordinary iterator."""
+    """Turn an async generator that uses the `BlockingTransport` transport into an ordinary
+    iterator."""
     try:
         while True:
             yield finish(anext(source))
@@ -393,10 +395,10 @@ def iterate(source: AsyncGenerator[T, None]) -> Iterator[T]:
         finish(source.aclose())
 
 
-def _to_httpx_arguments(request: Request, is_async: bool = False) -> dict[str, Any]:
+def _to_httpx_arguments(request: HttpRequest, is_async: bool = False) -> dict[str, Any]:
     import httpx
 
-    if isinstance(upload := request.content, Upload):
+    if isinstance(upload := request.content, UploadBody):
         headers = {**request.headers, "content-length": str(upload.size)}
         answer_s = ANSWER_S_MAX + upload.size / _STORED_BYTES_PER_S
         plain = _to_httpx_arguments(
@@ -415,19 +417,19 @@ def _to_httpx_arguments(request: Request, is_async: bool = False) -> dict[str, A
     }
 
 
-def tell_late(request: Request) -> NoAnswer:
+def tell_late(request: HttpRequest) -> NoAnswer:
     """Make the error for a request that timed out and that the node may still be processing."""
     detail = f"the node did not answer {request.method} {urlsplit(request.url).path} in time"
     return NoAnswer(detail, request.url, request.headers.get("idempotency-key"), is_late=True)
 
 
-def _tell_lost(request: Request, error: Exception) -> NoAnswer:
+def _tell_lost(request: HttpRequest, error: Exception) -> NoAnswer:
     detail = f"the node's response was lost: {str(error) or type(error).__name__}"
     return NoAnswer(detail, request.url, request.headers.get("idempotency-key"))
 
 
 @contextmanager
-def _translate_errors(request: Request) -> Iterator[None]:
+def _translate_errors(request: HttpRequest) -> Iterator[None]:
     import httpx
 
     try:

@@ -8,14 +8,14 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import Error, NoAnswer, NotRunning
 
 RENEW_S = 1.0
 NO_SELLER_REMEDY = "wait longer, raise the budget, or ask an owner to offer it; nothing was paid"
 
 
-async def wait_for_seller(caller: Caller, wish: Mapping[str, Any], seconds: float) -> None:
+async def wait_for_seller(caller: ApiCaller, wish: Mapping[str, Any], seconds: float) -> None:
     """Renew the wish until a seller appears. Raises Error (`no-seller`) after `seconds`."""
     deadline = time.monotonic() + seconds
     obstacle = ""

@@ -270,7 +270,7 @@ class Display:
             termios.tcflush(terminal, termios.TCIFLUSH)
 
 
-class Meter:
+class ProgressMeter:
     """Shows the bytes of one step so far. Without a display it shows nothing."""
 
     def __init__(self, display: Display | None, verb: str, total: int = 0) -> None:
@@ -289,7 +289,7 @@ class Meter:
 
 
 def make_reading_meter(display: Display, total: int) -> Callable[[int], None]:
-    return Meter(display, "reading", total).add
+    return ProgressMeter(display, "reading", total).add
 
 
 def shorten(job: str) -> str:

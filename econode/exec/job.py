@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from econode.exec import routes
-from econode.exec.link import Link, get_token
+from econode.exec.link import NodeLink, get_token
 from econode.problem import Problem
 from econode.schemas.jobs import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
 from econode.text.json_text import make_printable
@@ -17,7 +17,7 @@ _DECLINED = ("not-confirmed", "unsent-variable")
 class JobStatus:
     """Opens a job of `total` commands, and turns the link to it. Methods raise Problem."""
 
-    def __init__(self, link: Link, name: str, total: int | None, budget: int | None) -> None:
+    def __init__(self, link: NodeLink, name: str, total: int | None, budget: int | None) -> None:
         self._link = link
         self._notes: tuple[str, ...] = ()
         self._total: int | None = None

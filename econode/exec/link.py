@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.decoding import convert_error, decode_json, fill_path
 from econode.client.transport import finish
 from econode.errors import Error
@@ -21,15 +21,15 @@ from econode.exec.display import Display, shorten
 from econode.exec.formats import messages
 from econode.exec.routes import TRUSTED
 from econode.formats.direct_packs import SUBPROTOCOL
-from econode.functions.remote.line import Ending, Line
-from econode.functions.remote.runs import PackRequests, Request
+from econode.functions.remote.line import PackEnding, PackLine
+from econode.functions.remote.runs import PackRequest, PackRequests
 from econode.problem import InvalidBytes, Problem
 from econode.schemas.jobs import JobShown
 from econode.text.peer_names import format_peer_name, name_peer
 from econode.text.wording import Text
 
 _T = TypeVar("_T")
-Sent = tuple[Request, "Future[Ending]"]
+Sent = tuple[PackRequest, "Future[PackEnding]"]
 _IN_FLIGHT_MAX = 6
 _PEER_ID = re.compile(r"\b12D3KooW\w{44}\b")
 _RETRY_SECONDS = 0.25
@@ -63,14 +63,14 @@ class SellerFailed(Problem):
         self.cause = cause
 
 
-class Link:
+class NodeLink:
     """A thread-safe connection to the local node, which forwards requests to sellers.
 
     Requests to sellers belong to the `job` of the last `turn_to`. `open_caller` connects to the
     node, or raises Problem.
     """
 
-    def __init__(self, open_caller: Callable[[], Caller], display: Display) -> None:
+    def __init__(self, open_caller: Callable[[], ApiCaller], display: Display) -> None:
         self.display = display
         self.job = ""
         self._open_caller = open_caller
@@ -84,7 +84,7 @@ class Link:
         """The short form of the job's id."""
         return shorten(self.job)
 
-    def call(self, route: routes.Endpoint[_T], body: Any = None, **params: Any) -> _T:
+    def call(self, route: routes.NodeEndpoint[_T], body: Any = None, **params: Any) -> _T:
         """Make an API request that is harmless to repeat."""
         content = b"" if body is None else msgspec.json.encode(body)
         path = fill_path(route.path, params)
@@ -92,7 +92,7 @@ class Link:
             answer = finish(self._caller.send(route.method, path, params, content=content))
         return decode_json(answer.content, route.response)
 
-    def call_patiently(self, route: routes.Endpoint[_T], body: Any = None, **params: Any) -> _T:
+    def call_patiently(self, route: routes.NodeEndpoint[_T], body: Any = None, **params: Any) -> _T:
         """Like `call`, but wait while the node is off or restarts."""
         while True:
             try:
@@ -113,12 +113,12 @@ class Link:
                 return None
             raise
 
-    def make_seller(self, peer: str) -> "Seller":
+    def make_seller(self, peer: str) -> "SellerLink":
         name = format_peer_name(peer, None)
         with suppress(Problem):  # its id names it, too
             names = self.call(routes.NAMES)
             name = name_peer(peer, names.chosen, names.heard)
-        return Seller(self, peer, name)
+        return SellerLink(self, peer, name)
 
     def name_peers_in(self, text: str) -> str:
         """Replace each PeerId in one of the node's sentences by the name that the user knows."""
@@ -147,7 +147,7 @@ class Link:
                         routes.BIDS.path, {"job": self.job}, SUBPROTOCOL
                     )
                     self.runs.connect(
-                        Line(finish(opening), self._report_fault, self._ignore_notice)
+                        PackLine(finish(opening), self._report_fault, self._ignore_notice)
                     )
             except Problem as problem:
                 if problem.status not in _PASSING_STATUSES:
@@ -159,11 +159,11 @@ class Link:
         self.display.print_status_once(f"the connection to the node has failed: {error}")
 
     def _ignore_notice(self, _: str) -> None:
-        """Drop a notice of the node: the seller's responses, or `Seller`, report the same."""
+        """Drop a notice of the node: the seller's responses, or `SellerLink`, report the same."""
 
     def send(self, seller: str, data: bytes, terms: bytes = b"") -> Sent:
-        ending: Future[Ending] = Future()
-        request = Request(seller, 0, terms, data, ending.set_result)
+        ending: Future[PackEnding] = Future()
+        request = PackRequest(seller, 0, terms, data, ending.set_result)
         self.connect()
         self.runs.send(request)
         return request, ending
@@ -174,11 +174,11 @@ class Link:
 
 
 @dataclass
-class Seller:
+class SellerLink:
     """Requests to one seller. They are repeated while it is unreachable, until `on_unreachable`
     raises; it gets the seconds so far. Methods raise Problem."""
 
-    link: Link
+    link: NodeLink
     peer: str
     name: str
     on_unreachable: Callable[[float], None] = lambda _: None
@@ -202,7 +202,7 @@ class Seller:
     def receive(self, sent: Sent, response_type: type[_T]) -> _T:
         return decode_response(self._receive(*sent), response_type, self.make_problem)
 
-    def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
+    def _receive(self, request: PackRequest, ending: "Future[PackEnding]") -> bytes:
         unreachable_s = 0.0
         while isinstance(output := ending.result().output, Error):
             if output.type not in _TRANSIENT_ERRORS:
@@ -225,18 +225,18 @@ class Seller:
     def make_problem(self, reason: Text, remedy: Text = "", cause: str = "") -> SellerFailed:
         return SellerFailed(self.name, reason, remedy, cause)
 
-    def to_depot(self) -> "Seller":
+    def to_depot(self) -> "SellerLink":
         """The user's own node, as the place to which this seller's files are uploaded for later."""
-        return Seller(self.link, self.peer, "your own node", prefix=messages.DEPOT_PREFIX)
+        return SellerLink(self.link, self.peer, "your own node", prefix=messages.DEPOT_PREFIX)
 
-    def with_timeout(self, seconds: float) -> "Seller":
+    def with_timeout(self, seconds: float) -> "SellerLink":
         def give_up(unreachable_s: float) -> None:
             if unreachable_s >= seconds:
                 raise self.make_problem(
                     "it cannot be reached", "try again later; see `econode status`"
                 )
 
-        return Seller(self.link, self.peer, self.name, give_up)
+        return SellerLink(self.link, self.peer, self.name, give_up)
 
 
 def decode_response(

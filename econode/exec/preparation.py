@@ -12,19 +12,19 @@ from functools import cache, partial
 from msgspec.structs import replace
 
 from econode.exec.describe.options import Options
-from econode.exec.describe.variables import UNANSWERED, Variables
+from econode.exec.describe.variables import UNANSWERED, CommandVariables
 from econode.exec.folders.baseline import GitView
 from econode.exec.folders.project import Project
 from econode.exec.folders.scope import Scope
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.scanning import VetSizes
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack.approval import Approver
 from econode.exec.pack.notices import announce_other_systems
-from econode.exec.pack.packer import Packer
+from econode.exec.pack.packer import ProjectPacker
 from econode.exec.pack.payload import PackedJob, SellerPayload
-from econode.exec.place.auction import Auction, Ranking
+from econode.exec.place.auction import BidCollector, RankedBids
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.place.probes import Probes
@@ -45,9 +45,9 @@ class JobPreparer:
     def __init__(
         self,
         options: Options,
-        link: Link,
-        consent: Consent,
-        auction: Auction,
+        link: NodeLink,
+        consent: FolderConsent,
+        auction: BidCollector,
         probes: Probes,
         cleanup: ExitStack,
     ) -> None:
@@ -62,7 +62,7 @@ class JobPreparer:
         self._approver = Approver(
             options, link, consent, self.open_project, placer.packages, placer.system, placer.image
         )
-        self._packer = Packer(options, link, consent, probes, placer.packages, placer.image)
+        self._packer = ProjectPacker(options, link, consent, probes, placer.packages, placer.image)
         cleanup.callback(self._packer.close)
         self.uploader = cleanup.enter_context(closing(Uploader(options, link.display)))
         self.payloads: dict[str, SellerPayload] = {}
@@ -70,7 +70,7 @@ class JobPreparer:
         if placer.system.is_likely():
             self._packer.open_system()
 
-    def rank_bids(self, predecessors_seller: str = "") -> Ranking:
+    def rank_bids(self, predecessors_seller: str = "") -> RankedBids:
         """The bids for the job's first choice of sellers, which may take a question."""
         ties = read_ties(self._link, self._consent, self.open_project, predecessors_seller)
         return self.auction.rank_or_ask(ties, is_owner=not self._consent.token)
@@ -80,7 +80,7 @@ class JobPreparer:
         candidates: Sequence[Candidate],
         runs_here: bool = False,
         chained_jobs: Collection[str] = (),
-        variables: Variables | None = None,
+        variables: CommandVariables | None = None,
     ) -> PackedJob:
         """Settle with the user what goes to these sellers, scan it, and say what is left out.
 

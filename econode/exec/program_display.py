@@ -4,10 +4,10 @@ import os
 from pathlib import Path
 from typing import Any
 
-from econode.client.address import Place
-from econode.client.caller import Caller
+from econode.client.address import NodeAddress
+from econode.client.caller import ApiCaller
 from econode.client.plain_transport import PlainTransport
-from econode.client.transport import Blocking, finish
+from econode.client.transport import BlockingTransport, finish
 from econode.exec.describe.option import Interface
 from econode.exec.display import Display
 from econode.exec.formats.messages import STDERR
@@ -51,16 +51,16 @@ class ProgramDisplay(Display):
         """The summary has the id, and follows at once."""
 
 
-def open_caller(node: dict[str, Any]) -> Caller:
+def open_caller(node: dict[str, Any]) -> ApiCaller:
     """Connect to the node that `Connection.describe` has described. Raises Problem."""
-    place = Place(Path(node["home"]), node["url"], node["token"])
+    place = NodeAddress(Path(node["home"]), node["url"], node["token"])
     with explain():
         if (place.url or "").lower().startswith("https:"):
             from econode.client.authorities import make_context  # slow to import
 
-            transport = Blocking(make_context(node["ca_file"]))
+            transport = BlockingTransport(make_context(node["ca_file"]))
         else:
             transport = PlainTransport(verify=False)
-        caller = Caller(place.find, transport, None, _PATIENCE_SECONDS)
+        caller = ApiCaller(place.find, transport, None, _PATIENCE_SECONDS)
         finish(caller.open())
     return caller

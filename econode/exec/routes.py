@@ -14,25 +14,25 @@ _T = TypeVar("_T")
 
 
 @dataclass(frozen=True)
-class Endpoint(Generic[_T]):
+class NodeEndpoint(Generic[_T]):
     method: str
     path: str
     response: type[_T]
 
 
-OPEN = Endpoint("POST", "/v1/jobs", JobShown)
-REPORT = Endpoint("PUT", "/v1/jobs", JobShown)
-LIST = Endpoint("GET", "/v1/jobs", JobPage)
-SHOW = Endpoint("GET", "/v1/jobs/{prefix}", JobShown)
-CANCEL = Endpoint("POST", "/v1/jobs/{prefix}/cancel", JobShown)
-COVER = Endpoint("POST", "/v1/jobs/{prefix}/cover", JobCover)
-SWEEP = Endpoint("GET", "/v1/jobs/{prefix}/sweep", SweepShown)
-BEGIN_SWEEP = Endpoint("PUT", "/v1/jobs/{prefix}/sweep", SweepShown)
-SWEEP_RECEIPT = Endpoint("PUT", "/v1/jobs/{prefix}/sweep/receipt", SweepShown)
-SWEEP_TURN = Endpoint("PUT", "/v1/jobs/{prefix}/sweep/turn", SweepDuties)
-PLAN_START = Endpoint("PUT", "/v1/jobs/{prefix}/start", StartShown)
-CHECKS = Endpoint("PUT", "/v1/jobs/{prefix}/checks", CheckStanding)
-BIDS = Endpoint("GET", "/v1/commands/bids", CommandBids)
-NAMES = Endpoint("GET", "/v1/names", Names)
-TRUSTED = Endpoint("GET", "/v1/trusted", Trusted)
-AGREE = Endpoint("PUT", "/v1/sharing", SharingState)
+OPEN = NodeEndpoint("POST", "/v1/jobs", JobShown)
+REPORT = NodeEndpoint("PUT", "/v1/jobs", JobShown)
+LIST = NodeEndpoint("GET", "/v1/jobs", JobPage)
+SHOW = NodeEndpoint("GET", "/v1/jobs/{prefix}", JobShown)
+CANCEL = NodeEndpoint("POST", "/v1/jobs/{prefix}/cancel", JobShown)
+COVER = NodeEndpoint("POST", "/v1/jobs/{prefix}/cover", JobCover)
+SWEEP = NodeEndpoint("GET", "/v1/jobs/{prefix}/sweep", SweepShown)
+BEGIN_SWEEP = NodeEndpoint("PUT", "/v1/jobs/{prefix}/sweep", SweepShown)
+SWEEP_RECEIPT = NodeEndpoint("PUT", "/v1/jobs/{prefix}/sweep/receipt", SweepShown)
+SWEEP_TURN = NodeEndpoint("PUT", "/v1/jobs/{prefix}/sweep/turn", SweepDuties)
+PLAN_START = NodeEndpoint("PUT", "/v1/jobs/{prefix}/start", StartShown)
+CHECKS = NodeEndpoint("PUT", "/v1/jobs/{prefix}/checks", CheckStanding)
+BIDS = NodeEndpoint("GET", "/v1/commands/bids", CommandBids)
+NAMES = NodeEndpoint("GET", "/v1/names", Names)
+TRUSTED = NodeEndpoint("GET", "/v1/trusted", Trusted)
+AGREE = NodeEndpoint("PUT", "/v1/sharing", SharingState)

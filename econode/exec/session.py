@@ -4,17 +4,17 @@ import signal
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.exec import routes
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.problem import Problem
 
 
 @contextmanager
-def open_link(open_caller: Callable[[], Caller], display: Display) -> Iterator[Link]:
+def open_link(open_caller: Callable[[], ApiCaller], display: Display) -> Iterator[NodeLink]:
     """Connect to the node. At the end, put the link's job and its cost into the summary."""
-    with closing(Link(open_caller, display)) as link:
+    with closing(NodeLink(open_caller, display)) as link:
         try:
             yield link
         finally:
@@ -40,7 +40,7 @@ def perform(action: Callable[[Display], int], display: Display) -> int:
             display.reset_terminal()
 
 
-def note_job(link: Link, display: Display) -> None:
+def note_job(link: NodeLink, display: Display) -> None:
     job = None
     try:
         job = link.call(routes.SHOW, prefix=link.job)

@@ -17,25 +17,25 @@ from econode.exec import routes
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.folders.project import FileChanged
-from econode.exec.folders.sending.consent import Consent, note_sellers
+from econode.exec.folders.sending.consent import FolderConsent, note_sellers
 from econode.exec.formats.queue_messages import Withdraw, Withdrawn
 from econode.exec.job import JobStatus
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import PackedJob, SellerPayload
-from econode.exec.place.auction import Ranking
+from econode.exec.place.auction import RankedBids
 from econode.exec.place.candidates import Candidate
 from econode.exec.preparation import JobPreparer
 from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.foreground import attend
-from econode.exec.run.purchase import Purchase, announce_award, buy
+from econode.exec.run.purchase import CommandPurchase, announce_award, buy
 from econode.exec.run.standard_input import forward_input
-from econode.exec.run.upload import Upload
+from econode.exec.run.upload import UploadedPayload
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.schemas.starts import StartPlan
 
 if TYPE_CHECKING:
-    from econode.exec.chains.chain import Chain, PlannedChain
+    from econode.exec.chains.chain import JobChain, PlannedChain
 
 _BID_SECONDS = 2.0
 _SCANS_MAX = 3
@@ -44,9 +44,9 @@ _SCANS_MAX = 3
 class _Award(msgspec.Struct, frozen=True):
     """A bought command, with the `ranking` that it has won."""
 
-    ranking: Ranking
+    ranking: RankedBids
     packed_job: PackedJob
-    purchase: Purchase
+    purchase: CommandPurchase
     chain: "PlannedChain | None"
 
 
@@ -56,8 +56,8 @@ class SingleCommand:
     def __init__(
         self,
         options: Options,
-        link: Link,
-        consent: Consent,
+        link: NodeLink,
+        consent: FolderConsent,
         status: JobStatus,
         preparer: JobPreparer,
     ) -> None:
@@ -110,7 +110,7 @@ class SingleCommand:
                 return award
             ranking, winner = better
 
-    def _buy_at(self, ranking: Ranking, winner: Candidate, chain: "Chain | None") -> _Award:
+    def _buy_at(self, ranking: RankedBids, winner: Candidate, chain: "JobChain | None") -> _Award:
         options, link = self._options, self._link
         packed = self._preparer.pack([winner], chained_jobs=chain.predecessors if chain else ())
         (payload,) = packed.payloads
@@ -123,7 +123,7 @@ class SingleCommand:
         packed = PackedJob(sent.payload.shipment, [sent.payload], packed.variables)
         return _Award(ranking, packed, purchase, planned)
 
-    def _upload(self, payload: SellerPayload) -> Upload:
+    def _upload(self, payload: SellerPayload) -> UploadedPayload:
         """A file may change between the scan and its upload. The project is then scanned again."""
         for _ in range(_SCANS_MAX - 1):
             with suppress(FileChanged):
@@ -131,7 +131,7 @@ class SingleCommand:
             payload = self._preparer.rescan(payload)
         return self._preparer.uploader.upload(payload)
 
-    def _wait_or_withdraw(self, award: _Award) -> tuple[Ranking, Candidate] | None:
+    def _wait_or_withdraw(self, award: _Award) -> tuple[RankedBids, Candidate] | None:
         """Wait until the command leaves the queue. Returns the seller that it has left for."""
         options, command = self._options, award.purchase.command
         bid = award.purchase.payload.candidate.bid

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from econode.exec.describe.completion import complete_options
 from econode.exec.describe.options import Options
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.job import JobStatus
-from econode.exec.link import Link
-from econode.exec.place.auction import Auction
+from econode.exec.link import NodeLink
+from econode.exec.place.auction import BidCollector
 from econode.exec.place.probes import Probes
 from econode.schemas.jobs import NAME_CHARS_MAX
 from econode.text.json_text import name_command
@@ -20,10 +20,12 @@ from econode.text.wording import flag
 
 if TYPE_CHECKING:
     from econode.exec.preparation import JobPreparer
-    from econode.exec.sweeps.attended import OwnMachine
+    from econode.exec.sweeps.attended import SweepHome
 
 
-def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | None" = None) -> int:
+def execute(
+    options: Options, link: NodeLink, consent: FolderConsent, own: "SweepHome | None" = None
+) -> int:
     """Returns the exit code. Raises Problem or OSError.
 
     Without the `own` machine, inputs and checks run only at partners.
@@ -50,18 +52,22 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
 
 
 def _open_job(
-    options: Options, link: Link, consent: Consent, total: int | None
-) -> tuple[Auction, JobStatus, Consent]:
+    options: Options, link: NodeLink, consent: FolderConsent, total: int | None
+) -> tuple[BidCollector, JobStatus, FolderConsent]:
     """Ask for bids, and open the job meanwhile. The new consent is that of the job's token."""
     typed_argv = options.typed_argv or options.argv or [str(flag("--forget"))]
     name = name_command(typed_argv, NAME_CHARS_MAX)
-    auction = Auction(options, link, name)
+    auction = BidCollector(options, link, name)
     status = JobStatus(link, name, total, options.budget)
     return auction, status, consent.for_token(status.token)
 
 
 def _forget(
-    options: Options, link: Link, consent: Consent, status: JobStatus, auction: Auction
+    options: Options,
+    link: NodeLink,
+    consent: FolderConsent,
+    status: JobStatus,
+    auction: BidCollector,
 ) -> int:
     from econode.exec.describe.variables import forget_answers
     from econode.exec.earlier_jobs.erasure import forget_project
@@ -73,7 +79,9 @@ def _forget(
         forget_answers(consent.project, known - consent.list_sellers())
 
 
-def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMachine | None") -> int:
+def _execute_sweep(
+    options: Options, link: NodeLink, consent: FolderConsent, own: "SweepHome | None"
+) -> int:
     from econode.exec.inputs.confinement import read_checked
     from econode.exec.sweeps import attended, detached
     from econode.exec.sweeps.sweep import Sweep
@@ -101,10 +109,10 @@ def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMach
 @contextmanager
 def _open_preparer(
     options: Options,
-    link: Link,
-    consent: Consent,
+    link: NodeLink,
+    consent: FolderConsent,
     status: JobStatus,
-    auction: Auction,
+    auction: BidCollector,
     probes: Probes,
 ) -> Iterator["JobPreparer"]:
     with ExitStack() as cleanup:

@@ -10,12 +10,12 @@ from functools import cache
 from itertools import compress
 from typing import Protocol, TypeVar
 
-from econode.exec.display import Display, Meter
+from econode.exec.display import Display, ProgressMeter
 from econode.exec.folders.chunking import batch_keys, choose_enclosed, cut_bytes
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.project import LocalChunks
 from econode.exec.formats import manifest, messages
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, make_key
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes, make_key
 from econode.exec.formats.messages import Chunks, Done, Get, Lacking, Offer
 from econode.problem import InvalidBytes, Problem
 
@@ -28,7 +28,7 @@ _LIST_LOST = "it has not kept the list of files"
 
 
 class ChunkHost(Protocol):
-    """A seller, as a program reaches it (`link.Seller`) or as the buyer's node does."""
+    """A seller, as a program reaches it (`link.SellerLink`) or as the buyer's node does."""
 
     peer: str
 
@@ -45,10 +45,10 @@ class ChunkSource(Protocol):
 
 def upload(
     seller: ChunkHost,
-    entries: Collection[Entry],
-    open_source: Callable[[Collection[Entry]], ChunkSource],
+    entries: Collection[ManifestEntry],
+    open_source: Callable[[Collection[ManifestEntry]], ChunkSource],
     display: Display | None,
-    history: History | None = None,
+    history: ProjectHistory | None = None,
     path: bytes = b"",
 ) -> bytes:
     """Have the seller store these entries, and return their manifest's recipe. Raises Problem.
@@ -90,7 +90,10 @@ def upload(
 
 
 def _note_upload(
-    history: History, peer: str, manifest_keys: list[bytes], list_keys: Callable[[], list[bytes]]
+    history: ProjectHistory,
+    peer: str,
+    manifest_keys: list[bytes],
+    list_keys: Callable[[], list[bytes]],
 ) -> list[bytes]:
     """Remember an upload's keys, and return the new ones that should go with its offer."""
     earlier = history.get(SENT_TOPIC, peer.encode()) or b""
@@ -111,7 +114,7 @@ class _KnownChunks(dict[bytes, bytes]):
 
 
 def upload_manifests(
-    seller: ChunkHost, manifests: Iterable[Collection[Entry]]
+    seller: ChunkHost, manifests: Iterable[Collection[ManifestEntry]]
 ) -> tuple[bytes, list[bytes]]:
     """Send many manifests without their files, in a few round trips. Raises Problem.
 
@@ -123,7 +126,9 @@ def upload_manifests(
         recipe, own_chunks = cut_bytes(manifest.encode_manifest(entries))
         recipes.append(recipe)
         chunks.update(own_chunks)
-    files = [Entry(b"%d" % index, Kind.FILE, x) for index, x in enumerate(recipes) if x]
+    files = [
+        ManifestEntry(b"%d" % index, EntryKind.FILE, x) for index, x in enumerate(recipes) if x
+    ]
     return upload(seller, files, lambda _: chunks, None), recipes
 
 
@@ -134,7 +139,7 @@ def _send(
     display: Display | None,
 ) -> None:
     batches = list(batch_keys(keys))
-    meter = Meter(display, "sending", count_bytes(b"".join(keys)))
+    meter = ProgressMeter(display, "sending", count_bytes(b"".join(keys)))
     responses = seller.ask_all(compress_all(Chunks(read(batch)) for batch in batches), Done)
     for batch, _ in zip(batches, responses, strict=True):
         meter.add(count_bytes(b"".join(batch)))
@@ -169,7 +174,7 @@ def download(
     if all(key in enclosed for key in keys):
         yield from (enclosed[key] for key in keys)
         return
-    meter = Meter(display, "fetching", count_bytes(b"".join(keys)))
+    meter = ProgressMeter(display, "fetching", count_bytes(b"".join(keys)))
     for chunks in download_batches(seller, batch_keys(keys)):
         meter.add(sum(map(len, chunks)))
         yield from chunks
@@ -192,7 +197,7 @@ def download_batches(seller: ChunkHost, batches: Iterable[list[bytes]]) -> Itera
 
 def download_manifest(
     seller: ChunkHost, recipe: bytes, enclosed: Mapping[bytes, bytes] = {}
-) -> list[Entry]:
+) -> list[ManifestEntry]:
     """Download the list of a command's changed files. Raises Problem."""
     try:
         manifest.check_size(recipe)

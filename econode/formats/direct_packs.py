@@ -1,9 +1,9 @@
 """The format of a direct pack: a batch of calls that goes straight to one seller, without a task.
 
-The input is a `Head` followed by a pack (`pack_format.py`), and the output is that pack's result.
-In that result, the status `LEFT_OUT` marks a call that was not run. With the status `REJECTED`, the
-payload is a `Failure` byte followed by the reason as text. A pack's allowance is the most run time
-that may be billed for it.
+The input is a `PackHead` followed by a pack (`pack_format.py`), and the output is that pack's
+result. In that result, the status `LEFT_OUT` marks a call that was not run. With the status
+`REJECTED`, the payload is a `PackFailure` byte followed by the reason as text. A pack's allowance
+is the most run time that may be billed for it.
 
 A program sends packs to its own node over a line: one WebSocket with many packs in flight. In each
 direction, the WebSocket's binary messages together form one stream of frames. A frame is the header
@@ -53,7 +53,7 @@ _BODY_BYTES_MAX = DIRECT_BYTES_MAX + max(TARGET.size + RUN_TERMS.size, BILL.size
 _LARGE_BODY_BYTES = 4 << 20
 
 
-class Failure(bytes, enum.Enum):
+class PackFailure(bytes, enum.Enum):
     """Why a call in a direct pack has no result."""
 
     CALL = b"c"
@@ -64,7 +64,7 @@ class Failure(bytes, enum.Enum):
     """The call was running when the pack's allowance ran out."""
 
 
-class Head(NamedTuple):
+class PackHead(NamedTuple):
     """The terms of a direct pack. At most `allowance_ms` of run time are billed. If the seller has
     no free worker process within `queue_timeout_ms`, it runs none of the calls. `cores` and
     `memory_bytes` are what each call needs; 0 leaves that to the seller."""
@@ -76,24 +76,24 @@ class Head(NamedTuple):
     memory_bytes: int = 0
 
 
-def encode_input(head: Head, items: Sequence[bytes]) -> bytes:
+def encode_input(head: PackHead, items: Sequence[bytes]) -> bytes:
     return _HEAD.pack(*head) + encode_items(items)
 
 
-def read_head(data: bytes) -> Head:
-    """Read the `Head` at the start of a direct pack. Raises InvalidPack."""
+def read_head(data: bytes) -> PackHead:
+    """Read the `PackHead` at the start of a direct pack. Raises InvalidPack."""
     if len(data) < _HEAD.size:
         raise InvalidPack(f"expected a head of {_HEAD.size} bytes, got {len(data)}")
-    return Head(*_HEAD.unpack_from(data))
+    return PackHead(*_HEAD.unpack_from(data))
 
 
-def decode_input(data: bytes) -> tuple[Head, list[bytes]]:
+def decode_input(data: bytes) -> tuple[PackHead, list[bytes]]:
     """Split a direct pack into its head and its calls' inputs. Raises InvalidPack."""
     head = read_head(data)
     return head, decode_items(data[_HEAD.size :], head.calls)
 
 
-def replace_head(data: bytes, head: Head) -> bytes:
+def replace_head(data: bytes, head: PackHead) -> bytes:
     return _HEAD.pack(*head) + data[_HEAD.size :]
 
 

@@ -38,15 +38,15 @@ _SHARED_FOLDER = ".shared"
 _MEMBER_HEADER = struct.Struct(">HQ")
 
 
-class Entry(NamedTuple):
+class FolderEntry(NamedTuple):
     size: int
     changed_ns: int
     ctime_ns: int = 0
     """The inode's change time, which reveals edits that keep the size and mtime. It is not sent."""
 
 
-FOLDER = Entry(-1, 0)
-Listing = Mapping[str, Entry]
+FOLDER = FolderEntry(-1, 0)
+Listing = Mapping[str, FolderEntry]
 """The entries by relative path. A folder comes before its content."""
 
 
@@ -109,12 +109,12 @@ def decode_listing(data: bytes) -> Listing:
         raise InvalidFileList("the listing is not JSON") from None
     if type(rows) is not list or len(rows) > ENTRIES_MAX:
         raise InvalidFileList(f"expected a list of at most {ENTRIES_MAX} entries")
-    listing: dict[str, Entry] = {}
+    listing: dict[str, FolderEntry] = {}
     for row in rows:
         if type(row) is not list or [*map(type, row)] != [str, int, int]:
             raise InvalidFileList(f"expected a path, a size and a time, got {row!r:.100}")
         path = row[0]
-        entry = Entry(*row[1:])
+        entry = FolderEntry(*row[1:])
         parent = path.rpartition("/")[0]
         is_file = 0 <= entry.size <= FILE_BYTES_MAX and 0 <= entry.changed_ns < 1 << 63
         has_parent = not parent or listing.get(parent) == FOLDER

@@ -1,4 +1,4 @@
-"""The data types of an Executor: pickled functions (`Program`), their calls, and outcomes.
+"""The data types of an Executor: pickled functions (`PickledFunction`), their calls, and outcomes.
 
 "Own" means on the buyer's machine, and a partner is a seller's machine. Offered files are the files
 that `Executor(files=...)` lets partners read. `executor` fields hold the seller's PeerId.
@@ -21,9 +21,9 @@ from typing import Any, NamedTuple
 from econode.formats.file_list import NamedFile
 from econode.formats.folder_listing import Listing
 from econode.functions.capture.offer_listing import Listed
-from econode.functions.capture.packages import Packages, StoredLock
+from econode.functions.capture.packages import FunctionPackages, StoredLock
 from econode.functions.local.shared_copies import SharedCopy
-from econode.functions.scheduling.model import Item, Placement, Workload
+from econode.functions.scheduling.model import AllowedMachines, WorkItem, Workload
 from econode.functions.termination import masking_signals
 from econode.runtime import own_modules
 from econode.runtime.settings import Settings
@@ -32,7 +32,7 @@ OWN = "own"
 """The value of `checks` for a result that this machine computed."""
 
 
-class Source(NamedTuple):
+class FunctionSource(NamedTuple):
     """The name, lines and file of a function's code, for completing remote tracebacks."""
 
     name: str
@@ -40,7 +40,7 @@ class Source(NamedTuple):
     file: str
 
 
-class Context(NamedTuple):
+class CallContext(NamedTuple):
     """The program's folder, `sys.path` and environment when a call was submitted.
 
     Only the folder's path is sent to sellers.
@@ -51,11 +51,11 @@ class Context(NamedTuple):
     variables: dict[str, str]
 
 
-def read_context() -> Context:
-    return Context(os.getcwd(), [*map(os.path.abspath, sys.path)], dict(os.environ))
+def read_context() -> CallContext:
+    return CallContext(os.getcwd(), [*map(os.path.abspath, sys.path)], dict(os.environ))
 
 
-class Group(NamedTuple):
+class VariableGroup(NamedTuple):
     """Global variables that share objects, and so are pickled together.
 
     `members` are indices into the call's variables, and `data` is the pickled list of their values.
@@ -76,7 +76,7 @@ class OwnCall(NamedTuple):
     function: bytes
     arguments: bytes
     variables: tuple[own_modules.Variable, ...]
-    groups: tuple[Group, ...]
+    groups: tuple[VariableGroup, ...]
     shared: dict[str, str]
     own: tuple[str, ...]
     reloaded: dict[str, tuple[int, own_modules.Source]]
@@ -93,7 +93,7 @@ class OwnCall(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Reads:
+class FileReads:
     """Tracks the offered files that a call needs, by their relative paths.
 
     A partner gets a `listing` of all offered files, but the content of only some. `named` are the
@@ -130,7 +130,7 @@ class Reads:
 
 
 @dataclass(slots=True, eq=False)
-class Program(Workload):
+class PickledFunction(Workload):
     """A pickled function (`code`) with its locked packages (`lock`).
 
     `sources` locates its code in files. The scheduler keeps its state in the base class.
@@ -138,7 +138,7 @@ class Program(Workload):
 
     lock: NamedFile
     code: NamedFile
-    sources: frozenset[Source]
+    sources: frozenset[FunctionSource]
     reads_here: bool = False
     """Whether the function's results may depend on something that only this machine has."""
     keeps_history: bool = False
@@ -157,13 +157,13 @@ class Program(Workload):
     """The offered files that both of the latest two calls have read."""
     absent_modules: set[str] = field(default_factory=set)
     """Optional modules that this machine lacks too. Each reply lists them again."""
-    packages: Packages | None = None
+    packages: FunctionPackages | None = None
     """Adds to `lock` the installed packages that the function needs without naming them."""
 
     @property
     def is_pinned(self) -> bool:
         """Whether all the function's calls must run on this machine."""
-        return bool(self.home_reason) or self.placement is Placement.HOME
+        return bool(self.home_reason) or self.placement is AllowedMachines.HOME
 
 
 class CallFuture(Future[Any]):
@@ -225,21 +225,21 @@ class CallFuture(Future[Any]):
 
 
 @dataclass(slots=True, eq=False)
-class Call(Item):
+class FunctionCall(WorkItem):
     """One call of a program. `data` is its input for the capability `native`, and `paths` are this
     machine's copies of the files that the input names."""
 
-    program: Program
+    program: PickledFunction
     data: bytes
     paths: Mapping[NamedFile, Path]
     copies: Mapping[NamedFile, SharedCopy] = field(default_factory=dict)
-    context: Context = field(default_factory=read_context)
+    context: CallContext = field(default_factory=read_context)
     classes: Mapping[str, type] = field(default_factory=dict)
     """The user's classes that the result may contain, by name."""
     key: bytes = b""
     """The call's cache key: a digest of everything that is sent, except the random seed."""
     own: OwnCall | None = None
-    reads: Reads = field(default_factory=lambda: Reads(b"", ()))
+    reads: FileReads = field(default_factory=lambda: FileReads(b"", ()))
     failure: str = ""
     """The error with which the call failed in a sandbox, if this machine is to try it again."""
     has_run_beside: bool = False
@@ -264,12 +264,12 @@ class Call(Item):
     def measure_bytes(self) -> tuple[int, int]:
         return len(self.data), sum(file.size for file in self.paths)
 
-    def count_unshared_bytes(self, other: Item) -> int:
-        assert isinstance(other, Call)
+    def count_unshared_bytes(self, other: WorkItem) -> int:
+        assert isinstance(other, FunctionCall)
         return sum(file.size for file in self.paths if file not in other.paths)
 
 
-class Delivery(NamedTuple):
+class SellerResult(NamedTuple):
     """A seller's result, before the `files` that it names are downloaded.
 
     `checks` names the checks that other sellers have made. `task` is empty for a direct call.
@@ -283,7 +283,7 @@ class Delivery(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class FunctionOutcome:
     """The outcome of a call: its encoded result, the local paths of its files, and its checks.
 
     `executor` is empty if this machine ran the call. `task` is empty then, and for a direct call.

@@ -13,14 +13,14 @@ from collections.abc import Callable
 from types import MethodType
 from typing import Any, TypeVar, cast
 
-from econode.functions.calls import Call, CallFuture, Program
+from econode.functions.calls import CallFuture, FunctionCall, PickledFunction
 from econode.functions.progress import Warner
 from econode.functions.scheduling.actions import Action, PutInTask, Recall, SendPack, StartRun, Warn
 from econode.functions.scheduling.checking import Agree
-from econode.functions.scheduling.events import Ended, Event, Submitted, TaskWanted, Tick
-from econode.functions.scheduling.model import Item, Policy, Stage
+from econode.functions.scheduling.events import Event, ItemEnded, Submitted, TaskWanted, Tick
+from econode.functions.scheduling.model import ItemStage, Policy, WorkItem
 from econode.functions.scheduling.records import Records
-from econode.functions.scheduling.scheduler import Scheduler
+from econode.functions.scheduling.scheduler import FunctionScheduler
 from econode.functions.termination import run_uninterrupted, start_thread
 
 A = TypeVar("A", bound=Action)
@@ -32,10 +32,10 @@ class Dispatcher:
 
     def __init__(self, policy: Policy, agree: Agree) -> None:
         self.changed = threading.Condition(threading.RLock())
-        self.scheduler = Scheduler(policy, Records(random.Random(os.urandom(32))), agree)
+        self.scheduler = FunctionScheduler(policy, Records(random.Random(os.urandom(32))), agree)
         self.warn = Warner()
         self.on_fault: Callable[[Exception], None] = _raise
-        self.recall: Callable[[Recall, bool], list[Call]] = lambda *_: []
+        self.recall: Callable[[Recall, bool], list[FunctionCall]] = lambda *_: []
         """Takes results back, and returns the calls to repeat if the second argument allows any."""
         self.is_closed = False
         self.submissions = 0
@@ -43,7 +43,7 @@ class Dispatcher:
         self._action_handlers: dict[type, Callable[[Any], None]] = {
             Warn: lambda warning: self.warn(*warning)
         }
-        self._note_cancelled = lambda call: self.tell(Ended(call))
+        self._note_cancelled = lambda call: self.tell(ItemEnded(call))
         self._thread_local = threading.local()
 
     def on(self, kind: type[A], perform: Callable[[A], None]) -> None:
@@ -67,24 +67,28 @@ class Dispatcher:
         if self.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
 
-    def list_calls(self, *stages: Stage) -> list[Call]:
+    def list_calls(self, *stages: ItemStage) -> list[FunctionCall]:
         """List the calls that have not ended; with `stages`, only those in one of them."""
         with self.changed:
             return [
-                cast(Call, item) for item in self._state.items if not stages or item.stage in stages
+                cast(FunctionCall, item)
+                for item in self._state.items
+                if not stages or item.stage in stages
             ]
 
-    def list_programs(self) -> list[Program]:
+    def list_programs(self) -> list[PickledFunction]:
         """List the programs that have waiting calls."""
         with self.changed:
             return [
-                cast(Program, workload) for workload in self._state.workloads if workload.waiting
+                cast(PickledFunction, workload)
+                for workload in self._state.workloads
+                if workload.waiting
             ]
 
     def submit(
         self,
-        call: Call,
-        stage: Stage = Stage.WAITING,
+        call: FunctionCall,
+        stage: ItemStage = ItemStage.WAITING,
         *,
         has_more: bool = False,
         follow: Callable[[CallFuture], None] = lambda _: None,
@@ -93,14 +97,14 @@ class Dispatcher:
         run_uninterrupted(self._submit, Submitted(call.program, call, has_more, stage), follow)
 
     def _submit(self, event: Submitted, on_accepted: Callable[[CallFuture], None]) -> None:
-        call = cast(Call, event.item)
+        call = cast(FunctionCall, event.item)
         with self.changed:
             self.check_open()
             on_accepted(call.future)
             call.future.on_cancel = MethodType(self._note_cancelled, call)
             self.submissions += 1
             actions = self._handle(event)
-            if event.stage is not Stage.WAITING:
+            if event.stage is not ItemStage.WAITING:
                 call.future.mark_running()
             elif len(call.program.waiting) == 1:
                 self.changed.notify_all()
@@ -125,12 +129,17 @@ class Dispatcher:
         if time.monotonic() >= self.scheduler.wake_s:
             self.tell(Tick())
 
-    def take_for_task(self, program: Program) -> Call | None:
+    def take_for_task(self, program: PickledFunction) -> FunctionCall | None:
         with self.changed:
             actions = self._handle(TaskWanted(program))
         self._perform([action for action in actions if not isinstance(action, PutInTask)])
         return next(
-            (cast(Call, action.item) for action in actions if isinstance(action, PutInTask)), None
+            (
+                cast(FunctionCall, action.item)
+                for action in actions
+                if isinstance(action, PutInTask)
+            ),
+            None,
         )
 
     def _handle(self, event: Event) -> list[Action]:
@@ -142,7 +151,7 @@ class Dispatcher:
         remaining: list[Action] = []
         for action in actions:  # the list grows meanwhile
             for item in _list_begun(action):
-                cast(Call, item).future.mark_running()
+                cast(FunctionCall, item).future.mark_running()
             if not isinstance(action, Recall):
                 remaining.append(action)
                 continue
@@ -174,7 +183,7 @@ class Dispatcher:
                 start_thread(self._perform, list(pending))
 
 
-def _list_begun(action: Action) -> list[Item]:
+def _list_begun(action: Action) -> list[WorkItem]:
     """The items whose futures can no longer be cancelled after this action."""
     if isinstance(action, SendPack):
         return action.pack.items

@@ -25,30 +25,30 @@ from multiprocessing.context import BaseContext
 from pathlib import Path
 from typing import Any, Literal, ParamSpec, TypeVar
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.transport import finish
 from econode.connection import connect_anew
 from econode.formats.direct_packs import ALLOWANCE_MS_MIN
 from econode.functions import mapping, setup, termination, travelling
-from econode.functions.calls import OWN, Call, Outcome, Program
-from econode.functions.capture.offer import Offer
+from econode.functions.calls import OWN, FunctionCall, FunctionOutcome, PickledFunction
+from econode.functions.capture.offer import FileSupplier
 from econode.functions.capture.offer_rules import make_offer_rules
-from econode.functions.capture.programs import Options, Programs
-from econode.functions.capture.store import Store
+from econode.functions.capture.programs import CaptureOptions, Programs
+from econode.functions.capture.store import ScratchStore
 from econode.functions.dispatcher import Dispatcher
 from econode.functions.local.own_machine import OwnWorker
 from econode.functions.local.own_pool import OwnPool
 from econode.functions.local.runs import OwnRuns
 from econode.functions.pickling import Seen, Shared
-from econode.functions.progress import Progress, is_interactive
+from econode.functions.progress import ExecutorProgress, is_interactive
 from econode.functions.remote.direct import DirectSender
 from econode.functions.remote.downloads import Downloads
-from econode.functions.remote.market import Market
-from econode.functions.remote.purse import Purse
+from econode.functions.remote.market import TaskMarket
+from econode.functions.remote.purse import ExecutorPurse
 from econode.functions.remote.tasks import TaskRunner
-from econode.functions.remote.traffic import Traffic
+from econode.functions.remote.traffic import FileTraffic
 from econode.functions.results.arrivals import FileSaver
-from econode.functions.results.cache import Cache
+from econode.functions.results.cache import ResultCache
 from econode.functions.results.comparing import compare_deliveries
 from econode.functions.results.decoding import decode_result
 from econode.functions.results.disputes import Disputes
@@ -56,13 +56,13 @@ from econode.functions.results.endings import CallCompleter
 from econode.functions.results.intake import Intake
 from econode.functions.results.review import Review
 from econode.functions.results.tolerances import choose_tolerances
-from econode.functions.scheduling.model import Policy, Stage
-from econode.functions.trust import Trust
+from econode.functions.scheduling.model import ItemStage, Policy
+from econode.functions.trust import TrustedSellers
 from econode.machine.cache_folder import find_cache
 from econode.node import Node
 from econode.project.filtering import RESULTS_FOLDER
 from econode.runtime.function_call import TOLERANCE
-from econode.tasks.record import InputLocation, JobRecord
+from econode.tasks.record import InputLocation, JobAttempt
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -176,7 +176,7 @@ class Executor(concurrent.futures.Executor):
             client = stack.enter_context(connect_anew(node))
             caller = client._caller
             caller.ignore_outages()  # calls go on without the committee, or warn by themselves
-            self._market = Market(caller, terms, may_sample=checks != "all")
+            self._market = TaskMarket(caller, terms, may_sample=checks != "all")
             listed = self._list_trusted()  # first, since an older node refuses this with a remedy
             self._local_workers, absence = finish(
                 setup.open_market_and_count_workers(self._market, needs, local)
@@ -184,7 +184,7 @@ class Executor(concurrent.futures.Executor):
             self._tolerances = choose_tolerances(tolerance, self._market.machine)
             requirements = setup.read_packages(packages)
             result_cache = (
-                Cache(find_cache() / "results", checks, self._tolerances.across, avoid)
+                ResultCache(find_cache() / "results", checks, self._tolerances.across, avoid)
                 if cache
                 else None
             )
@@ -192,22 +192,24 @@ class Executor(concurrent.futures.Executor):
                 stack.callback(result_cache.close)
             self._scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             self._cleanup = stack.pop_all()
-        store = Store(partial(client.files.put, sealed=sealed), self._scratch)
+        store = ScratchStore(partial(client.files.put, sealed=sealed), self._scratch)
         seeks_files = cache or bool(self._rules.roots)
         is_checked = checks != "none"
         policy = self._make_policy(needs, checks, cache, [*trust, *listed])
         if local is None and not needs and self._local_workers:  # no limit was asked for
             policy = policy._replace(spare_workers=1)
         self._dispatcher = _make_dispatcher(policy, self._tolerances.alike)
-        trusted = Trust(trust, listed, self._list_trusted, self._dispatcher)
+        trusted = TrustedSellers(trust, listed, self._list_trusted, self._dispatcher)
         self._rules = self._rules._replace(trusted=trusted)
-        options = Options(requirements, sorted(env), bool(trusted), is_checked, seeks_files, pool)
+        options = CaptureOptions(
+            requirements, sorted(env), bool(trusted), is_checked, seeks_files, pool
+        )
         options = options._replace(
             machine=self._market.machine, has_cache=cache, sends_folder_path=self._takes_files
         )
         self._prepare_calls(options, store, result_cache, folder)
-        record = JobRecord(caller, name=name, kind="executor", budget=budget)
-        self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
+        record = JobAttempt(caller, name=name, kind="executor", budget=budget)
+        self._prepare_buying(caller, record, FileSupplier(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
             self._network.warn_working_alone(absence)
         self._start(policy.workers + policy.spare_workers, self._tolerances.alike)
@@ -234,9 +236,9 @@ class Executor(concurrent.futures.Executor):
 
     def _prepare_calls(
         self,
-        options: Options,
-        store: Store,
-        cache: Cache | None,
+        options: CaptureOptions,
+        store: ScratchStore,
+        cache: ResultCache | None,
         folder: str | os.PathLike[str] | None,
     ) -> None:
         """Make the parts that turn functions into calls, and outcomes into results."""
@@ -259,7 +261,7 @@ class Executor(concurrent.futures.Executor):
         self._dispatcher.on_fault = self._endings.fail_all
 
     def _prepare_buying(
-        self, caller: Caller, record: JobRecord, offer: Offer, progress: bool | None
+        self, caller: ApiCaller, record: JobAttempt, offer: FileSupplier, progress: bool | None
     ) -> None:
         """Make the parts that buy runs on the network, and show the job's progress."""
         sealed = bool(self._market.terms.get("sealed"))
@@ -267,8 +269,8 @@ class Executor(concurrent.futures.Executor):
         downloads = Downloads(caller, self._endings)
         intake = Intake(self._endings, self._disputes, downloads, self._tolerances)
         is_shown = is_interactive() if progress is None else progress
-        self._traffic, self._purse = Traffic(caller), Purse()
-        self._progress = Progress(self._describe_progress if is_shown else None)
+        self._traffic, self._purse = FileTraffic(caller), ExecutorPurse()
+        self._progress = ExecutorProgress(self._describe_progress if is_shown else None)
         is_direct = self._goes_direct and not sealed
         self._direct = DirectSender(
             caller,
@@ -450,7 +452,7 @@ class Executor(concurrent.futures.Executor):
             return
         self._dispatcher.close()
         if cancel_futures:
-            for call in self._dispatcher.list_calls(Stage.WAITING):
+            for call in self._dispatcher.list_calls(ItemStage.WAITING):
                 if not call.future.cancel():
                     self._endings.fail(call, concurrent.futures.CancelledError())
         if wait:
@@ -495,14 +497,14 @@ class Executor(concurrent.futures.Executor):
         begun = {future for future in futures if not future.cancel()}
         if not begun:
             return
-        stages = [] if self._endings.cache is None else [Stage.WAITING]
+        stages = [] if self._endings.cache is None else [ItemStage.WAITING]
         for call in self._dispatcher.list_calls(*stages):
             if call.future in begun:
                 self._endings.fail(call, concurrent.futures.CancelledError())
 
     def _bind_batches(self, name: str, seen: Seen) -> Callable[[Any], Future[Any]]:
         make_call = self._programs.bind(travelling.run_batch, seen)
-        renamed = dict[Program, Program]()
+        renamed = dict[PickledFunction, PickledFunction]()
 
         def submit(batch: Any) -> Future[Any]:
             self._check_open()
@@ -514,7 +516,9 @@ class Executor(concurrent.futures.Executor):
 
         return submit
 
-    def _find_cached(self, cache: Cache, call: Call) -> Outcome | InputLocation | None:
+    def _find_cached(
+        self, cache: ResultCache, call: FunctionCall
+    ) -> FunctionOutcome | InputLocation | None:
         """Look a call up in the cache.
 
         Equal calls of one Executor share a result only if it is known to use no random numbers;
@@ -526,14 +530,14 @@ class Executor(concurrent.futures.Executor):
         cached = cache.find(call)
         if not repeat_index:
             return cached
-        if isinstance(cached, Outcome) and self._is_checked:
+        if isinstance(cached, FunctionOutcome) and self._is_checked:
             used_randomness = decode_result(call, cached).notes.drew
             if not used_randomness:
                 return cached
         call.key += repeat_index.to_bytes(8)
         return cache.find(call)
 
-    def _submit(self, call: Call, *, has_more: bool = False) -> Future[Any]:
+    def _submit(self, call: FunctionCall, *, has_more: bool = False) -> Future[Any]:
         if call.unsent_variable:
             self._endings.review.note_unsent_variable(call)
         cache = self._endings.cache
@@ -542,10 +546,10 @@ class Executor(concurrent.futures.Executor):
         if cached is None:
             self._dispatcher.submit(call, has_more=has_more, follow=follow)
         elif isinstance(cached, InputLocation):
-            self._dispatcher.submit(call, Stage.IN_TASK, follow=follow)
+            self._dispatcher.submit(call, ItemStage.IN_TASK, follow=follow)
             self._network.adopt(call, cached)
         else:
-            self._dispatcher.submit(call, Stage.RESERVED, follow=follow)
+            self._dispatcher.submit(call, ItemStage.RESERVED, follow=follow)
             self._endings.end(call, cached, is_new=False)
         return call.future
 

@@ -3,7 +3,7 @@
 from collections import defaultdict
 
 from econode.functions.results.notes import replace_unprintable
-from econode.functions.scheduling.scheduler import Scheduler
+from econode.functions.scheduling.scheduler import FunctionScheduler
 
 REPORTED_JOB_SECONDS_MIN = 30.0
 _REPORTED_IDLE_SHARE_MIN = 0.5
@@ -12,7 +12,7 @@ _LINES_MAX = 15
 _REASON_CHARS = 300
 
 
-def list_notes(scheduler: Scheduler) -> list[str]:
+def list_notes(scheduler: FunctionScheduler) -> list[str]:
     """The details that `econode job show` lists."""
     notes = [
         f"{share:.0%} of the time of {peer} was idle: {replace_unprintable(reason[:_REASON_CHARS])}"
@@ -25,7 +25,7 @@ def list_notes(scheduler: Scheduler) -> list[str]:
     return notes
 
 
-def explain_idleness(scheduler: Scheduler) -> str:
+def explain_idleness(scheduler: FunctionScheduler) -> str:
     """One line on the idlest partner of a job that took a while; empty if all were well used."""
     idle_times = scheduler.idleness.list_idle()
     shares: defaultdict[str, float] = defaultdict(float)

@@ -13,15 +13,18 @@ from itertools import compress, islice, repeat
 from typing import Any, TypeVar
 
 from econode.errors import Error
-from econode.functions.calls import Call
+from econode.functions.calls import FunctionCall
 from econode.functions.pickling import Seen
 
 T = TypeVar("T")
 
 
 def make_calls(
-    make_call: Callable[..., Call], iterables: Sequence[Iterable[Any]], seen: Seen, chunksize: int
-) -> Iterator[Call]:
+    make_call: Callable[..., FunctionCall],
+    iterables: Sequence[Iterable[Any]],
+    seen: Seen,
+    chunksize: int,
+) -> Iterator[FunctionCall]:
     """Yield one call for each set of arguments, or for each chunk if `chunksize` is above 1."""
     arguments = zip_arguments(iterables, seen)
     if chunksize == 1:
@@ -30,7 +33,7 @@ def make_calls(
         yield from make_chunk(make_call, chunk)
 
 
-def make_chunk(make_call: Callable[..., Call], chunk: list[Any]) -> list[Call]:
+def make_chunk(make_call: Callable[..., FunctionCall], chunk: list[Any]) -> list[FunctionCall]:
     """Make one call of a chunk, or several if it names more shared files than a call may."""
     try:
         return [make_call((chunk,), {})]

@@ -22,7 +22,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any, Never
 
 from econode.formats.file_list import FILES_MAX, NamedFile
-from econode.functions.calls import Source
+from econode.functions.calls import FunctionSource
 from econode.functions.capture import shared_state, sources
 from econode.project.environment_secrets import Secrets, explain_secret
 from econode.runtime import loading, own_modules, seeds
@@ -85,7 +85,7 @@ class Pickled:
     data: bytes = b""
     paths: dict[NamedFile, Path] = field(default_factory=dict)
     modules: set[str] = field(default_factory=set)
-    sources: set[Source] = field(default_factory=set)
+    sources: set[FunctionSource] = field(default_factory=set)
     codes: dict[CodeType, str] = field(default_factory=dict)
     """The code of the functions that are pickled by value, each with its module's name."""
     named: set[tuple[str, str]] = field(default_factory=set)
@@ -150,7 +150,7 @@ Keep a `Seen` only while its values cannot have changed.
 """
 
 
-class Packer:
+class ValuePacker:
     """Pickles values for workers. `store` saves bytes as a named file that workers can get."""
 
     def __init__(self, store: Callable[[bytes, str], tuple[NamedFile, Path]]) -> None:
@@ -265,7 +265,12 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """
 
     def __init__(
-        self, stream: io.BytesIO, notes: Pickled, packer: Packer, seen: Seen | None, is_inline: Any
+        self,
+        stream: io.BytesIO,
+        notes: Pickled,
+        packer: ValuePacker,
+        seen: Seen | None,
+        is_inline: Any,
     ) -> None:
         super().__init__(stream, 5, is_inline)
         self._notes = notes
@@ -288,7 +293,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if isinstance(value, CodeType):
             last = max(line or 0 for *_, line in value.co_lines())
             lines = range(value.co_firstlineno, last + 1)
-            notes.sources.add(Source(value.co_name, lines, value.co_filename))
+            notes.sources.add(FunctionSource(value.co_name, lines, value.co_filename))
         elif isinstance(value, ModuleType):
             self._note_name(value.__name__, "")
         elif isinstance(value, type | FunctionType | _CACHED_FUNCTION_TYPE):
@@ -554,7 +559,7 @@ def _find_variables_holding(modules: list[str], value: Any) -> tuple[Place, ...]
     )
 
 
-def _find_singleton(value: Any, packer: Packer) -> Place | None:
+def _find_singleton(value: Any, packer: ValuePacker) -> Place | None:
     """If `value` is a library's object that must not be copied, such as a sentinel, return its
     module and name. Otherwise return None."""
     for module, name in _SINGLETONS:

@@ -16,7 +16,7 @@ from typing import Any
 
 from econode.client.transport import finish
 from econode.functions import mapping, termination
-from econode.functions.calls import Call
+from econode.functions.calls import FunctionCall
 from econode.functions.executor import Executor
 from econode.functions.pending import AsyncResult, IMapIterator, Monitor
 from econode.functions.pickling import Seen
@@ -87,7 +87,7 @@ class PoolExecutor(Executor):
 
     def _submit_chunks(
         self,
-        make_call: Callable[..., Call],
+        make_call: Callable[..., FunctionCall],
         arguments: Iterator[Any],
         chunksize: int,
         has_more: bool,

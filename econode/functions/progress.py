@@ -15,7 +15,7 @@ from econode.functions.calls import CallFuture
 
 _DRAW_SECONDS = 0.5
 _BAR_CHARS = 20
-_visible_bars: set["Progress"] = set()
+_visible_bars: set["ExecutorProgress"] = set()
 
 
 def erase_bars() -> None:
@@ -60,7 +60,7 @@ def is_interactive() -> bool:
     return "ipykernel" in sys.modules or (sys.stderr is not None and sys.stderr.isatty())
 
 
-class Progress:
+class ExecutorProgress:
     """Counts an Executor's calls, and draws the bar.
 
     `describe` returns further text for the bar; with None no bar is shown.

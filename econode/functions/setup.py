@@ -14,7 +14,7 @@ from typing import Any, Literal, SupportsIndex
 
 from econode.errors import Error
 from econode.functions.local.own_pool import PoolOptions
-from econode.functions.remote.market import COMMITTEE_AWAY, NO_SELLER, Market
+from econode.functions.remote.market import COMMITTEE_AWAY, NO_SELLER, TaskMarket
 from econode.machine import environments
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.text.quantities import read_size
@@ -81,7 +81,7 @@ def make_terms(checks: Literal["spot", "all", "none"], sealed: bool) -> Terms:
 
 
 async def open_market_and_count_workers(
-    market: Market, needs: Mapping[str, Any] | None, local: int | None
+    market: TaskMarket, needs: Mapping[str, Any] | None, local: int | None
 ) -> tuple[int, Error | None]:
     """Return the number of local processes. If this machine must work alone for now, also return
     the error that says why there is no seller; otherwise None.

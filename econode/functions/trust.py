@@ -12,7 +12,7 @@ FRESH_SECONDS = 0.05
 """One response of the node serves the results of this time, which may be thousands."""
 
 
-class Trust(Collection[str]):
+class TrustedSellers(Collection[str]):
     """The PeerIds that the program has `named`, and those `listed` by the node at the start.
 
     `in` calls `fetch_listed` to see whether the node still lists a seller, so it may block. The

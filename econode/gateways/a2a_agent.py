@@ -131,7 +131,7 @@ class _Exchange:
     def __init__(self, client: Client, control: Control, bytes_max: int) -> None:
         self._client = client
         self._control = control
-        self._answer = forms.Answer(bytes_max)
+        self._answer = forms.AgentAnswer(bytes_max)
         self._has_begun = asyncio.Event()
         self._logged = ""
         self.stopped = asyncio.Event()

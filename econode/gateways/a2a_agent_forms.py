@@ -100,7 +100,7 @@ def _continues(last: a2a.Part, part: a2a.Part) -> bool:
     return last.HasField("text") and part.HasField("text") and part.filename in ("", last.filename)
 
 
-class Answer:
+class AgentAnswer:
     """The agent's answer to one message, assembled from its events.
 
     `status` is that of the agent's task. A plain message as the reply counts as a completed task.

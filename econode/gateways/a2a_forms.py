@@ -34,7 +34,7 @@ from econode.formats.schema_line import Specified
 from econode.gateways.json_limits import read_specification, read_value
 
 EXTENSION = "urn:econode:a2a:work:1"
-"""The metadata key that holds an `Order` in a message, and a receipt in an artifact."""
+"""The metadata key that holds an `A2aOrder` in a message, and a receipt in an artifact."""
 PROTOCOL_VERSION = "1.0"
 SECONDS_MAX = 10**9
 CONTEXT_CHARS = 16
@@ -55,7 +55,7 @@ _ID = re.compile(r"([0-9a-f]{64})\.([A-Za-z0-9_-]+)")
 """An A2A task id: the node's task id, a dot, and the context in URL-safe base64."""
 
 
-class Order(BaseModel, extra="forbid"):
+class A2aOrder(BaseModel, extra="forbid"):
     """The settings of a task requested over A2A: the kind of task (capability), its budget in
     credits and its deadline in seconds. The node chooses omitted values."""
 
@@ -65,7 +65,7 @@ class Order(BaseModel, extra="forbid"):
 
 
 @dataclass(frozen=True, slots=True)
-class TaskName:
+class A2aTaskName:
     """A task's id on the node, paired with its A2A context (conversation). The task's A2A id
     encodes both, because the node stores no contexts."""
 
@@ -77,13 +77,13 @@ class TaskName:
         return f"{self.task}.{urlsafe_b64encode(self.context.encode()).decode().rstrip('=')}"
 
 
-def make_name(task: str, context: str = "") -> TaskName:
+def make_name(task: str, context: str = "") -> A2aTaskName:
     """Pair a task's id with the id of its A2A conversation (context). If no context is given,
     derive a new one from the task's id."""
-    return TaskName(task, context or task[:CONTEXT_CHARS])
+    return A2aTaskName(task, context or task[:CONTEXT_CHARS])
 
 
-def read_name(id_: str) -> TaskName:
+def read_name(id_: str) -> A2aTaskName:
     """Split an A2A task id into the node's task id and the A2A conversation's id. Raises
     TaskNotFoundError if the id is malformed."""
     match = _ID.fullmatch(id_)
@@ -91,7 +91,7 @@ def read_name(id_: str) -> TaskName:
         if match is None:
             raise ValueError(id_)
         task, context = match.groups()
-        return TaskName(task, urlsafe_b64decode(context + "==").decode())
+        return A2aTaskName(task, urlsafe_b64decode(context + "==").decode())
     except ValueError:
         raise TaskNotFoundError(f"there is no A2A task with the id {id_[:100]!r}") from None
 
@@ -101,9 +101,9 @@ def read_states(status: a2a.TaskState) -> list[str]:
     return [state for state, a2a_state in _STATES.items() if a2a_state == status]
 
 
-def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]:
-    """Extract a task's settings (an `Order`) and its input from an A2A message. `usual` gives the
-    settings if the message has none.
+def read_order(message: a2a.Message, usual: A2aOrder | None) -> tuple[A2aOrder, bytes]:
+    """Extract a task's settings (an `A2aOrder`) and its input from an A2A message. `usual` gives
+    the settings if the message has none.
 
     Raises A2AError for an invalid message.
     """
@@ -118,7 +118,7 @@ def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]
             )
         return usual, _read_input(message.parts)
     try:
-        order = Order.model_validate(settings)
+        order = A2aOrder.model_validate(settings)
     except ValidationError as error:
         problems = [
             {
@@ -160,7 +160,7 @@ def encode_parts(parts: Sequence[a2a.Part]) -> bytes:
     return value.encode() if isinstance(value, str) else encode_value(value)
 
 
-def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2a.Task:
+def make_task(name: A2aTaskName, found: responses.Task, result: bytes | None) -> a2a.Task:
     """Build an A2A task from the node's status of the task (`found`) and its result, if any."""
     artifacts = [] if result is None else [make_artifact(found, result)]
     return a2a.Task(
@@ -168,7 +168,7 @@ def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2
     )
 
 
-def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
+def make_status(name: A2aTaskName, found: responses.Task) -> a2a.TaskStatus:
     """Convert the node's status of a task to an A2A task status. The attached message says why the
     task failed or is waiting, or otherwise names the task's state."""
     text = found["reason"] or found["waiting"] or found["state"]
@@ -207,7 +207,7 @@ def _make_part(result: bytes) -> a2a.Part:
 
 
 def make_card(
-    url: str, version: str, offered: Iterable[Document], usual: Order | None
+    url: str, version: str, offered: Iterable[Document], usual: A2aOrder | None
 ) -> a2a.AgentCard:
     """Build the A2A agent card, which advertises one skill for each kind of task in `offered`."""
     bearer = a2a.HTTPAuthSecurityScheme(
@@ -227,7 +227,7 @@ def make_card(
         sides = {"input": specified.input, "result": specified.result}
         if known := {side: schema for side, schema in sides.items() if schema is not None}:
             schemas[capability["id"]] = known
-    extension.params.update({"order": Order.model_json_schema(), "schemas": schemas})
+    extension.params.update({"order": A2aOrder.model_json_schema(), "schemas": schemas})
     usage = "Each message must name a capability"
     if usual is not None:
         extension.params.update({"default": usual.model_dump()})

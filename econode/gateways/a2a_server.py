@@ -49,8 +49,8 @@ from econode.async_node import AsyncNode, Document
 from econode.connection import Connection
 from econode.errors import Error, Refused
 from econode.gateways.a2a_forms import (
-    Order,
-    TaskName,
+    A2aOrder,
+    A2aTaskName,
     explain,
     make_artifact,
     make_card,
@@ -82,7 +82,9 @@ class Door(RequestHandler):
     """Handles requests of the A2A agent protocol by running them as tasks on the node. `usual`
     gives the task's settings for messages whose metadata contains none."""
 
-    def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
+    def __init__(
+        self, connect: Connect, usual: A2aOrder | None, book: TaskBook | None = None
+    ) -> None:
         self._connect = connect
         self._default_order = usual
         self._task_store = book or TaskBook()
@@ -165,7 +167,9 @@ class Door(RequestHandler):
             for row in rows[:size]:
                 if status := await self._refresh(node, token, row.task):
                     result = await _fetch_result(node, status) if params.include_artifacts else None
-                    answer.tasks.append(make_task(TaskName(row.task, row.context), status, result))
+                    answer.tasks.append(
+                        make_task(A2aTaskName(row.task, row.context), status, result)
+                    )
         if len(rows) > size:
             answer.next_page_token = f"{rows[size - 1].changed_ms}.{rows[size - 1].number}"
         return answer
@@ -182,7 +186,7 @@ class Door(RequestHandler):
 
     async def _authorise_task(
         self, node: AsyncNode, id_: str, context: ServerCallContext
-    ) -> TaskName:
+    ) -> A2aTaskName:
         """Decode an A2A task id and check that the caller may access the task: the caller's API
         token must be the one that submitted the task, or belong to the node's owner.
 
@@ -203,7 +207,7 @@ class Door(RequestHandler):
 
     async def _submit(
         self, node: AsyncNode, params: a2a.SendMessageRequest, context: ServerCallContext
-    ) -> TaskName:
+    ) -> A2aTaskName:
         if params.message.task_id:
             await _fetch_status(
                 node, await self._authorise_task(node, params.message.task_id, context)
@@ -245,7 +249,7 @@ class Door(RequestHandler):
             raise
 
 
-class Gate:
+class TokenGate:
     """ASGI middleware that requires a valid API token of the node for every path except the agent
     card (the A2A server's public description)."""
 
@@ -284,7 +288,7 @@ def make_app(
     connect: Connect,
     version: str,
     url: str | None,
-    usual: Order | None = None,
+    usual: A2aOrder | None = None,
     book: TaskBook | None = None,
 ) -> ASGIApp:
     """Make the ASGI application of the A2A server.
@@ -314,7 +318,7 @@ def make_app(
         *create_jsonrpc_routes(handler, "/"),
         *create_rest_routes(handler),
     ]
-    return Gate(Starlette(routes=routes), connect)
+    return TokenGate(Starlette(routes=routes), connect)
 
 
 def _answer_card(request: Request, card: Document) -> Response:
@@ -399,7 +403,9 @@ def _parse_page_token(page_token: str) -> tuple[int, int]:
     return changed_ms, number
 
 
-async def _submit(node: AsyncNode, params: a2a.SendMessageRequest, usual: Order | None) -> TaskName:
+async def _submit(
+    node: AsyncNode, params: a2a.SendMessageRequest, usual: A2aOrder | None
+) -> A2aTaskName:
     """Open the task that an A2A message asks for. Resending the message opens no second task."""
     message = params.message
     if params.configuration.HasField("task_push_notification_config"):
@@ -412,7 +418,7 @@ async def _submit(node: AsyncNode, params: a2a.SendMessageRequest, usual: Order 
     return make_name(task, message.context_id)
 
 
-async def _fetch_status(node: AsyncNode, name: TaskName) -> responses.Task:
+async def _fetch_status(node: AsyncNode, name: A2aTaskName) -> responses.Task:
     try:
         return await node.task(name.task)
     except Refused as refusal:
@@ -438,7 +444,9 @@ async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
     return found
 
 
-async def _watch_and_pay(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
+async def _watch_and_pay(
+    node: AsyncNode, name: A2aTaskName
+) -> AsyncGenerator[responses.Task, None]:
     """Yield each status of a task until the task ends. If the result is not to be verified by
     another node, pay for the result as soon as it is delivered."""
     async with aclosing(node.watch(name.task)) as updates:
@@ -448,7 +456,7 @@ async def _watch_and_pay(node: AsyncNode, name: TaskName) -> AsyncGenerator[resp
                 await _pay(node, status)
 
 
-async def _stream_events(node: AsyncNode, name: TaskName) -> AsyncGenerator[Event, None]:
+async def _stream_events(node: AsyncNode, name: A2aTaskName) -> AsyncGenerator[Event, None]:
     """Yield the events that an A2A client receives while it follows a task: first the task as it is
     now, then each change of status. The result is sent just before the final status."""
     is_first = True

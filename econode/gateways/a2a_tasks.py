@@ -27,7 +27,7 @@ FORMAT = Format(
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class A2aTaskRow:
     """One recorded A2A task. `changed_ms` is its end time, or its opening time while unfinished."""
 
     task: str
@@ -94,7 +94,7 @@ class TaskBook:
         since_ms: int,
         before: tuple[int, int],
         limit: int,
-    ) -> tuple[list[Row], int]:
+    ) -> tuple[list[A2aTaskRow], int]:
         """Return one page of the tasks that an API token submitted, most recently changed first,
         and the total number of matches.
 
@@ -110,7 +110,7 @@ class TaskBook:
             " ORDER BY changed_ms DESC, number DESC LIMIT ?",
             [*values, *before, limit],
         )
-        return [Row(*row) for row in rows], total
+        return [A2aTaskRow(*row) for row in rows], total
 
 
 def _digest(token: str) -> bytes:

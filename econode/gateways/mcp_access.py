@@ -9,7 +9,7 @@ from pathlib import Path
 
 import anyio
 
-from econode.client.address import AGENT_MARK, Place, read_token_file, read_token_variable
+from econode.client.address import AGENT_MARK, NodeAddress, read_token_file, read_token_variable
 from econode.connection import Connection
 from econode.errors import Error
 
@@ -24,7 +24,7 @@ def connect_agent(home: Path | None, token: str, url: str | None = None) -> Conn
 def connect_home(home: Path) -> Connection:
     """Connect under ECONODE_TOKEN, or else under the kept token. Raises Error."""
     if (given := read_token_variable()) is None:
-        return connect_agent(home, Place(home).find().token)
+        return connect_agent(home, NodeAddress(home).find().token)
     with suppress(Error):  # another user may have a token, and no access to this file
         if given == read_token_file(home / "api.token"):  # the owner has given all, on purpose
             return Connection(home, None, given, None)

@@ -20,7 +20,7 @@ CANCEL_S_MAX = 10.0
 
 
 @dataclass(slots=True)
-class Call:
+class DelegatedCall:
     """The one task shared by identical calls of the MCP tool `delegate`, so that a retry does not
     pay twice.
 
@@ -85,17 +85,17 @@ def _proves_no_task_opened(refused: Refused) -> bool:
     )
 
 
-class Calls:
+class DelegatedCalls:
     """Remembers the last `CALLS_MAX` distinct calls of the MCP tool `delegate`, so that a repeated
     call reuses its task."""
 
     def __init__(self) -> None:
-        self._calls: dict[bytes, Call] = {}
+        self._calls: dict[bytes, DelegatedCall] = {}
 
-    def find(self, *arguments: object) -> Call:
+    def find(self, *arguments: object) -> DelegatedCall:
         """Return the record of the call with these arguments, creating it if the call is new."""
         digest = hashlib.sha256(ascii(arguments).encode()).digest()
-        call = self._calls.pop(digest) if digest in self._calls else Call()
+        call = self._calls.pop(digest) if digest in self._calls else DelegatedCall()
         self._calls[digest] = call  # last, as the most recently used
         if len(self._calls) > CALLS_MAX:
             del self._calls[next(iter(self._calls))]

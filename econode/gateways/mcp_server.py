@@ -24,7 +24,7 @@ from econode.connection import Connection
 from econode.errors import Error, NotRunning
 from econode.formats.json_values import encode_value
 from econode.gateways.json_limits import read_specification, read_value
-from econode.gateways.mcp_calls import Calls
+from econode.gateways.mcp_calls import DelegatedCalls
 from econode.gateways.mcp_commands import WAIT_S, CommandTools, Wait, add_options
 from econode.gateways.mcp_memory import MemoryTools
 from econode.gateways.mcp_models import ModelTools
@@ -145,13 +145,13 @@ class Proof:
     document: str
 
 
-class Tools:
+class McpTools:
     """The tools that the MCP server offers, one per public method. The AI agent that uses the
     server sees the methods' names, parameters and docstrings."""
 
     def __init__(self, connect: Callable[[], Connection]) -> None:
         self._connect = connect
-        self._calls = Calls()
+        self._calls = DelegatedCalls()
 
     async def find_agents(self) -> Offered:
         """List the kinds of task (capabilities) that can be delegated now, each with the number of
@@ -333,7 +333,7 @@ def make_server(
         lifespan=commands.serve if commands else None,
     )
     server.connect = connect
-    tools = Tools(connect)
+    tools = McpTools(connect)
     read_only = ToolAnnotations(read_only_hint=True)
     destructive = ToolAnnotations(
         read_only_hint=False, destructive_hint=True, idempotent_hint=False

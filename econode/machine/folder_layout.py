@@ -16,7 +16,7 @@ from itertools import groupby
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from econode.formats.folder_listing import ENTRIES_MAX, FOLDER, Entry, Listing
+from econode.formats.folder_listing import ENTRIES_MAX, FOLDER, FolderEntry, Listing
 from econode.machine.folder_watch import CHANGES, OPENS, FolderWatch, Overflow
 from econode.runtime.function_call import SHARED_FOLDER
 from econode.runtime.working_folder import Stamp, make_stamp
@@ -26,7 +26,7 @@ _COPY_BYTES = 1 << 20
 _OPEN_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
-class Content(NamedTuple):
+class FileRange(NamedTuple):
     """A range of bytes in a local file."""
 
     path: Path
@@ -38,15 +38,15 @@ class DesiredFiles(NamedTuple):
     """A call's listing, the contents that have arrived, and the files that may be executed."""
 
     listing: Listing
-    contents: Mapping[str, Content]
+    contents: Mapping[str, FileRange]
     executables: frozenset[str] = frozenset()
 
 
 class _CreatedEntry(NamedTuple):
     """A file or folder as the layout created it."""
 
-    entry: Entry
-    content: Content | None
+    entry: FolderEntry
+    content: FileRange | None
     is_executable: bool
     inode: int
     mode: int
@@ -57,7 +57,7 @@ class _CreatedEntry(NamedTuple):
         return self.content is None and self.entry.size > 0
 
 
-class Layout:
+class FolderLayout:
     """Maintains the buyer's files in the folder `work`, and gives them to the user `owner`.
 
     The caller must `close` the layout. Its methods raise OSError and Overflow. A layout that is not
@@ -174,7 +174,7 @@ class Layout:
 
     # --- during a call ----------------------------------------------------------------------------
 
-    def fill_placeholders(self, contents: Mapping[str, Content]) -> None:
+    def fill_placeholders(self, contents: Mapping[str, FileRange]) -> None:
         """Give the untouched placeholders their content, in place. Blocks."""
         with self._lock:
             self._read_events()
@@ -264,7 +264,7 @@ class Layout:
             self._watch = None
 
 
-def _copy(content: Content, target: int) -> None:
+def _copy(content: FileRange, target: int) -> None:
     with content.path.open("rb") as source, open(target, "wb", closefd=False) as copy:
         source.seek(content.offset)
         for copied in range(0, content.size, _COPY_BYTES):

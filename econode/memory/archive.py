@@ -17,7 +17,7 @@ from typing import Any
 
 from econode.client.notes import Note
 from econode.errors import Error
-from econode.memory.files import Draft, Imported, list_records
+from econode.memory.files import Draft, ImportedNotes, list_records
 from econode.node import BlockingMemory
 from econode.plain_text import to_utf8
 
@@ -80,7 +80,7 @@ def is_archive(path: Path) -> bool:
 
 def import_archive(
     memory: BlockingMemory, path: Path, now_ms: int, tell: Callable[[str], object]
-) -> Imported:
+) -> ImportedNotes:
     """Write the notes that the space lacks, except expired ones. `tell` gets warnings for the user.
 
     Raises Error if the import would replace a note that is not in the file.
@@ -118,7 +118,7 @@ def import_archive(
     _restore_displaced(memory, current, note_id_by_record, tell)
     memory.useful(note_id_by_record[record["id"]] for record in current if record.get("useful"))
     written_count = len(written.union(note_id_by_record.values()) - existing_ids)
-    return Imported(written_count, len(records) - written_count, 0)
+    return ImportedNotes(written_count, len(records) - written_count, 0)
 
 
 def _read_current(path: Path, now_ms: int) -> dict[str, _Record]:

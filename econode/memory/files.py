@@ -41,7 +41,7 @@ Draft = dict[str, Any]
 
 
 @dataclass(slots=True)
-class Source:
+class NoteSource:
     """The drafts that were read from a folder or a file, ready to be imported.
 
     Each draft's key consists of `prefix`, its part's name, `#`, and a number or digest.
@@ -62,7 +62,7 @@ class Source:
 
 
 @dataclass(frozen=True, slots=True)
-class Imported:
+class ImportedNotes:
     """How many notes an import wrote, found unchanged, and forgot."""
 
     written: int
@@ -70,7 +70,7 @@ class Imported:
     forgotten: int
 
 
-def read_source(path: Path, name: str | None = None) -> Source:
+def read_source(path: Path, name: str | None = None) -> NoteSource:
     """Read a folder of Markdown, one such file, or a memory server's file. The keys begin with
     `name`, by default the folder's. Raises Error."""
     if name is not None:
@@ -86,8 +86,8 @@ def read_source(path: Path, name: str | None = None) -> Source:
 
 
 def import_notes(
-    memory: BlockingMemory, source: Source, own: str, prune: bool, *, is_named: bool = False
-) -> Imported:
+    memory: BlockingMemory, source: NoteSource, own: str, prune: bool, *, is_named: bool = False
+) -> ImportedNotes:
     """Write the new and changed notes, but leave alone notes that somebody has corrected.
 
     Notes that the account `own` imported earlier are forgotten if their part no longer has them;
@@ -145,7 +145,7 @@ def import_notes(
         id_ for key, id_ in zip(new, ids, strict=True) if key in same_text and same_text[key].useful
     )
     memory.forget(obsolete_ids)
-    return Imported(len(new), len(drafts) - len(new), len(removed))
+    return ImportedNotes(len(new), len(drafts) - len(new), len(removed))
 
 
 def _list_imported(memory: BlockingMemory, prefix: str) -> tuple[list[Note], list[Note]]:
@@ -174,12 +174,12 @@ def _is_imported(note: Note) -> bool:
     return IMPORTED_TAG in note.tags and (is_unchanged or not note.replaces)
 
 
-def _get_part_name(source: Source, key: str | None) -> str:
+def _get_part_name(source: NoteSource, key: str | None) -> str:
     return str(key).removeprefix(source.prefix).rpartition("#")[0]
 
 
 def _assign_paragraph_keys(
-    source: Source, imported: list[Note], corrected: list[Note]
+    source: NoteSource, imported: list[Note], corrected: list[Note]
 ) -> list[Draft]:
     """Return the drafts with their final keys. A paragraph whose text is already in the space keeps
     that note's key, and any other gets a key that fits its position in the file."""
@@ -200,7 +200,7 @@ def _assign_paragraph_keys(
     return placed
 
 
-def _make_conflict_error(source: Source, note: Note, own: str) -> Error:
+def _make_conflict_error(source: NoteSource, note: Note, own: str) -> Error:
     other = "another path" if note.author == own else note.author
     return Error(
         "name-taken",
@@ -269,9 +269,9 @@ def _split_long_text(text: str) -> Iterator[str]:
         yield text
 
 
-def _read_markdown(folder: Path, files: list[Path], title: str | None) -> Source:
+def _read_markdown(folder: Path, files: list[Path], title: str | None) -> NoteSource:
     title = title or _check_text(str(folder), folder.resolve().name[:_LABEL_CHARS_MAX])
-    source = Source(f"{title}/", folder.resolve(), is_markdown=True)
+    source = NoteSource(f"{title}/", folder.resolve(), is_markdown=True)
     names = {file: _check_name(str(file), file.relative_to(folder).as_posix()) for file in files}
     threads = {file: name.rpartition(".")[0] or name for file, name in names.items()}
     texts = {file: _read_text(file) for file in files}
@@ -304,8 +304,8 @@ def _read_markdown(folder: Path, files: list[Path], title: str | None) -> Source
     return source
 
 
-def _read_graph(path: Path, title: str | None) -> Source:
-    source = Source(f"{title or 'entity'}/", path.resolve())
+def _read_graph(path: Path, title: str | None) -> NoteSource:
+    source = NoteSource(f"{title or 'entity'}/", path.resolve())
     drafts: dict[str, Draft] = {}
     for where, record in list_records(path):
         kind = record.get("type") if isinstance(record, dict) else type(record).__name__

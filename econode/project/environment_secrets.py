@@ -69,7 +69,7 @@ def is_secret_variable(name: str, value: str, secrets: Secrets) -> bool:
     return bool(_list_secrets(name, value)) or contains_credentials(os.fsencode(value), secrets)
 
 
-class Finding(NamedTuple):
+class SecretFinding(NamedTuple):
     """What a file's content seems to hold."""
 
     has_key: bool = False
@@ -80,15 +80,17 @@ class Finding(NamedTuple):
     """Whether it is a container image, whose layers may hold any secret. Projects look for that."""
 
 
-def search_secrets(content: bytes, secrets: Secrets, *, with_weak: bool = True) -> Finding:
+def search_secrets(content: bytes, secrets: Secrets, *, with_weak: bool = True) -> SecretFinding:
     converted = to_utf8(content)  # a binary file may only seem to be UTF-16
     readings = (content,) if converted == content else (content, converted)
     if any(secrets.find(text) or holds_key(text) for text in readings):
-        return Finding(has_key=True)
+        return SecretFinding(has_key=True)
     if not with_weak:
-        return Finding()
+        return SecretFinding()
     matches = sorted({match for text in readings for match in list_weak_matches(text)})
-    return Finding(weak_digest=hashlib.sha256(repr(matches).encode()).digest() if matches else b"")
+    return SecretFinding(
+        weak_digest=hashlib.sha256(repr(matches).encode()).digest() if matches else b""
+    )
 
 
 def contains_credentials(content: bytes, secrets: Secrets) -> bool:

@@ -22,7 +22,7 @@ _MODEL_MARKS = (
 )
 
 
-class Store(NamedTuple):
+class DataStore(NamedTuple):
     """A folder at `root`, or else the `files` that may lie beside a main file at `root`."""
 
     root: bytes
@@ -36,19 +36,19 @@ class FileSets:
         self._exists = exists
         self._find_roots = cache(self._compute_roots)
 
-    def find_store(self, path: bytes, is_folder: bool = False) -> Store | None:
+    def find_store(self, path: bytes, is_folder: bool = False) -> DataStore | None:
         store_root, _ = self._find_roots(path if is_folder else _get_parent(path))
         if store_root:
-            return Store(store_root)
+            return DataStore(store_root)
         if is_folder:
             return None
         if path.endswith(_SHAPEFILE_SUFFIXES):
             files = tuple(path[: -len(b".shp")] + suffix for suffix in _SHAPEFILE_SUFFIXES)
-            return Store(files[0], files)
+            return DataStore(files[0], files)
         main = remove_journal_suffix(path)
         is_database = main != path or path.endswith(_DATABASE_SUFFIXES)
         if is_database or self._exists(path + b"-wal") or self._exists(path + b"-journal"):
-            return Store(main, (main, *(main + suffix for suffix in JOURNAL_SUFFIXES)))
+            return DataStore(main, (main, *(main + suffix for suffix in JOURNAL_SUFFIXES)))
         return None
 
     def find_set_folder(self, path: bytes, is_folder: bool) -> bytes:

@@ -31,7 +31,7 @@ _NAMED_CLASSES = {
 _NO_MATCH = rb"(?!)"
 
 
-class Verdict(Enum):
+class IgnoreVerdict(Enum):
     UNDECIDED = auto()
     IGNORED = auto()
     FORCED = auto()
@@ -56,9 +56,9 @@ class IgnoreRules(NamedTuple):
     patterns: tuple[_Pattern, ...] = ()
     is_folder_ignored: bool = False
 
-    def judge(self, path: bytes, is_folder: bool) -> Verdict:
+    def judge(self, path: bytes, is_folder: bool) -> IgnoreVerdict:
         if self.is_folder_ignored:
-            return Verdict.IGNORED
+            return IgnoreVerdict.IGNORED
         name = path.rpartition(b"/")[2]
         for pattern in self.patterns:
             subject = name
@@ -67,9 +67,9 @@ class IgnoreRules(NamedTuple):
             if (pattern.needs_folder and not is_folder) or not pattern.regex.fullmatch(subject):
                 continue
             if not pattern.is_negated:
-                return Verdict.IGNORED
-            return Verdict.FORCED if pattern.forced_name == name else Verdict.UNDECIDED
-        return Verdict.UNDECIDED
+                return IgnoreVerdict.IGNORED
+            return IgnoreVerdict.FORCED if pattern.forced_name == name else IgnoreVerdict.UNDECIDED
+        return IgnoreVerdict.UNDECIDED
 
     def follow_link(self, link: bytes, target: bytes) -> "IgnoreRules":
         """These rules, and those above a link's real target for the paths that lead through it."""
@@ -84,7 +84,7 @@ class IgnoreRules(NamedTuple):
 
     def enter(self, folder: bytes) -> "IgnoreRules":
         """The rules within a subfolder. Raises Error if its ignore file cannot be read."""
-        if self.judge(folder, True) is Verdict.IGNORED:
+        if self.judge(folder, True) is IgnoreVerdict.IGNORED:
             return IgnoreRules(is_folder_ignored=True)
         path = os.path.join(folder, IGNORE_FILE.encode())
         if not os.path.exists(path):

@@ -48,7 +48,7 @@ class ToolHome(NamedTuple):
     older_mounts: tuple[tuple[str, str], ...] = ()
 
 
-class Cache(NamedTuple):
+class LanguageCache(NamedTuple):
     """A cache outside the project, of which a seller gets what the project's `lock` file names.
 
     `list_files` takes the lock's text and its folder. Each of `mounts` shows a subfolder of those
@@ -73,7 +73,7 @@ class Language(NamedTuple):
     name: str
     folder: bytes = b""
     linked_from: bytes = b""
-    cache: Cache | None = None
+    cache: LanguageCache | None = None
     linked_layout: re.Pattern[bytes] | None = None
 
     def is_cached(self, target: bytes) -> bool:
@@ -159,14 +159,14 @@ _CRATES, _OLDER_CRATES = (
     tuple((kind, f"registry/{kind}/{folder}") for kind in ("cache", "index"))
     for folder in _CRATES_IO_FOLDERS
 )
-_CARGO = Cache(
+_CARGO = LanguageCache(
     "Cargo.lock",
     _list_crates,
     _CRATES,
     {"CARGO_NET_OFFLINE": "true"},
     ToolHome("cargo", "CARGO_HOME", _find_cargos_home, f"{HOME}/.cargo", _OLDER_CRATES),
 )
-_GO = Cache(
+_GO = LanguageCache(
     "go.sum",
     _list_go_modules,
     (("proxy", _GO_PROXY),),
@@ -184,7 +184,7 @@ LANGUAGES = (
     Language("rust", cache=_CARGO),
     Language("go", cache=_GO),
     Language("go", cache=_GO._replace(lock="go.work", list_files=_list_go_workspace)),
-    Language("yarn", cache=Cache("yarn.lock", _list_yarn_archives, (), {})),
+    Language("yarn", cache=LanguageCache("yarn.lock", _list_yarn_archives, (), {})),
 )
 TEST_RUNNERS = (b".tox", b".nox")
 """The folders of tox's and nox's environments. Their packages go as wheels: see `wheelhouse`."""

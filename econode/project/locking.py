@@ -12,10 +12,12 @@ from pathlib import Path
 from econode.errors import Error
 from econode.machine import environments, package_index
 from econode.machine.environments import NoWheel, Package, list_torch_options
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 
 
-def lock_versions(versions: Mapping[str, str], python: str, target: Target) -> list[Package]:
+def lock_versions(
+    versions: Mapping[str, str], python: str, target: TargetPlatform
+) -> list[Package]:
     """Lock just these versions, without their dependencies.
 
     A package without a wheel is left out; no other build replaces it.
@@ -48,7 +50,7 @@ def _format_pins(pins: Mapping[str, str], operator: str = "===") -> str:
     return "\n".join(f"{name}{operator}{version}" for name, version in pins.items())
 
 
-def _make_command(python: str, target: Target) -> tuple[list[str], dict[str, str]]:
+def _make_command(python: str, target: TargetPlatform) -> tuple[list[str], dict[str, str]]:
     return package_index.make_command("compile", python, target.machine, glibc=target.glibc)
 
 
@@ -60,7 +62,7 @@ def list_unresolved(message: str, names: Collection[str]) -> set[str]:
 
 
 def _lock_available(
-    pins: dict[str, str], python: str, target: Target, options: list[str]
+    pins: dict[str, str], python: str, target: TargetPlatform, options: list[str]
 ) -> list[Package]:
     """Lock `pins`, after removing from it each package for which uv finds no wheel."""
     command, variables = _make_command(python, target)
@@ -87,7 +89,7 @@ def find_dependencies(
     installed: Collection[str],
     preferred: Mapping[str, str],
     python: str,
-    target: Target,
+    target: TargetPlatform,
 ) -> dict[str, str]:
     """The versions of the dependencies of `packages` at the seller, besides those `installed`.
 

@@ -10,7 +10,7 @@ from enum import Enum, IntEnum, auto
 from econode.project.file_kinds import FileKind
 
 
-class Hold(Enum):
+class HoldReason(Enum):
     """Why a change does not arrive. The values are stored."""
 
     OWN_SOURCE = "own-source"
@@ -27,10 +27,15 @@ class Hold(Enum):
     @property
     def needs_name(self) -> bool:
         """Whether accepting the change overwrites the user's work, so that no yes covers it."""
-        return self in (Hold.OWN_SOURCE, Hold.CHANGED, Hold.WITHHELD, Hold.OPEN)
+        return self in (
+            HoldReason.OWN_SOURCE,
+            HoldReason.CHANGED,
+            HoldReason.WITHHELD,
+            HoldReason.OPEN,
+        )
 
 
-class Origin(Enum):
+class VersionOrigin(Enum):
     """Who made this machine's version of a path."""
 
     ABSENT = auto()
@@ -48,11 +53,11 @@ class Approval(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class FileChange:
     """`kind` is the riskier one of the old and the new version."""
 
     kind: FileKind
-    origin: Origin
+    origin: VersionOrigin
     is_deletion: bool = False
     is_own_source: bool = False
     replaces_result: bool = False
@@ -71,36 +76,42 @@ class Rights:
     approval: Approval = Approval.NONE
 
 
-def judge(change: Change, rights: Rights) -> Hold | None:
+def judge(change: FileChange, rights: Rights) -> HoldReason | None:
     """Why a change is held; None if it arrives."""
     is_beyond_rights = change.is_linked and not rights.is_output
     if rights.is_trusted and not is_beyond_rights:
         return None
     if change.is_own_source:
-        return Hold.OWN_SOURCE
+        return HoldReason.OWN_SOURCE
     if _is_approved(change, rights.approval):
         return None
     if change.kind is FileKind.CODE:
-        return Hold.CODE
+        return HoldReason.CODE
     if is_beyond_rights:
-        return Hold.LINKED
+        return HoldReason.LINKED
     if change.kind is FileKind.OPAQUE:
-        return Hold.OPAQUE
+        return HoldReason.OPAQUE
     if rights.is_output:
         return None
-    if change.origin is Origin.RUN:  # to accept one version of a setting is not to accept the next
-        return Hold.UNKNOWN if change.kind is FileKind.SETTINGS and not change.is_deletion else None
-    if change.origin is Origin.ABSENT:
-        return Hold.UNKNOWN if change.kind >= FileKind.SETTINGS else None
+    if (
+        change.origin is VersionOrigin.RUN
+    ):  # to accept one version of a setting is not to accept the next
+        return (
+            HoldReason.UNKNOWN
+            if change.kind is FileKind.SETTINGS and not change.is_deletion
+            else None
+        )
+    if change.origin is VersionOrigin.ABSENT:
+        return HoldReason.UNKNOWN if change.kind >= FileKind.SETTINGS else None
     if change.kind is FileKind.DATA and rights.may_replace_data and not change.is_deletion:
         return None
-    return Hold.USER_FILE
+    return HoldReason.USER_FILE
 
 
-def _is_approved(change: Change, approval: Approval) -> bool:
+def _is_approved(change: FileChange, approval: Approval) -> bool:
     if change.kind is FileKind.CODE:
         return approval is Approval.GENERATED_CODE
     if approval is Approval.NONE:
         return False
     # The user's own text may be settings, or source code in a language that is not listed.
-    return change.origin is not Origin.USER or change.replaces_result
+    return change.origin is not VersionOrigin.USER or change.replaces_result

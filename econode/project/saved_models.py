@@ -37,7 +37,7 @@ _PIPELINE_MARKS = (b"model_index.json", b"modules.json")
 _TOP_MARKS = (b"config.json", b"config.yaml", b"config.pbtxt", b"tokenizer_config.json")
 
 
-class Model(NamedTuple):
+class SavedModel(NamedTuple):
     """The changed files of a model in `folder`. If one of the `members` is held, all must be.
 
     That also holds if one of the `neighbours` is: the other changed files beside the weights.
@@ -77,7 +77,7 @@ class ModelFinder:
         results = map(os.fsencode, list_result_folders(os.fsdecode(working_folder)))
         self._general = {b"", working_folder, *results}
 
-    def find(self, changed: Collection[bytes]) -> list[Model]:
+    def find(self, changed: Collection[bytes]) -> list[SavedModel]:
         """The models whose weights are among these `changed` files."""
         by_folder = defaultdict[bytes, list[bytes]](list)
         for path in changed:
@@ -92,11 +92,11 @@ class ModelFinder:
             is_described = any(map(_is_description, by_folder.get(folder, ())))
             return is_described or self._has_any(folder, _TOP_MARKS)
 
-        models: dict[bytes, Model] = {}
+        models: dict[bytes, SavedModel] = {}
         for folder, paths in by_folder.items():
             if weights := self._list_weights(folder, paths):
                 top = min(filter(is_top, _climb(folder)), key=len, default=folder)
-                model = models.setdefault(top, Model(top, set(), set(), set()))
+                model = models.setdefault(top, SavedModel(top, set(), set(), set()))
                 model.weights.update(weights)
                 model.neighbours.update(paths, by_folder.get(top, ()))
         for folder, paths in by_folder.items() if models else ():
@@ -118,7 +118,7 @@ class ModelFinder:
                 return weights + arrays
         return weights + [path for path in arrays if _MODEL_WORD.search(names[path])]
 
-    def _belongs(self, path: bytes, model: Model) -> bool:
+    def _belongs(self, path: bytes, model: SavedModel) -> bool:
         if path in model.weights or _is_description(path):
             return True
         is_beside = path in model.neighbours and os.path.dirname(path) not in self._general

@@ -28,7 +28,7 @@ _DECLARING = ("export", "local", "readonly", "declare", "typeset")
 _DEPTH_MAX = 100
 
 
-class Statement(NamedTuple):
+class ShellStatement(NamedTuple):
     """A simple command. Its `words` have no quotes, and no variables that the shell expands.
 
     `reads` are the inherited variables that it expands, and `exported` those that its program gets
@@ -121,7 +121,7 @@ class _Blocks:
             self.pass_keyword(operator)
 
 
-def list_statements(script: str, names: Collection[str]) -> Iterator[Statement]:
+def list_statements(script: str, names: Collection[str]) -> Iterator[ShellStatement]:
     """The statements of a script. Only the variables in `names` are followed."""
     blocks = _Blocks()
     for written, operator, document in _split(script):
@@ -138,7 +138,7 @@ def list_statements(script: str, names: Collection[str]) -> Iterator[Statement]:
         inherited = {name for name in reads if name in names and name not in assigned}
         exported = frozenset(name for name in assigned if assigned[name])
         if words or document:
-            yield Statement(words, inherited, exported, document)
+            yield ShellStatement(words, inherited, exported, document)
         if start and written[start - 1] in ("for", "select"):
             words = ["read", *words[:1]]
         _assign(words, assigned, names)

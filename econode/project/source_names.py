@@ -11,7 +11,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 
-class Syntax(Enum):
+class SourceSyntax(Enum):
     SHELL = auto()
     MAKE = auto()
     PYTHON = auto()
@@ -30,16 +30,16 @@ class Syntax(Enum):
 
 
 _SUFFIXES = {
-    Syntax.SHELL: "sh bash zsh ksh slurm sbatch",
-    Syntax.MAKE: "mk",
-    Syntax.PYTHON: "py pyx smk",
-    Syntax.NOTEBOOK: "ipynb",
-    Syntax.SCRIPT: "R r Rmd qmd rb jl awk tcl exs cmake",
-    Syntax.CONFIGURATION: "yaml yml toml ini cfg",
-    Syntax.SIGILS: "pl pm php",
-    Syntax.JAVASCRIPT: "js mjs cjs jsx ts mts cts tsx",
-    Syntax.C: "c h cc cpp cxx hpp hh cu cuh go rs java kt scala groovy nf cs swift zig",
-    Syntax.OTHER: "lua m f f90 F90 hs ml do",
+    SourceSyntax.SHELL: "sh bash zsh ksh slurm sbatch",
+    SourceSyntax.MAKE: "mk",
+    SourceSyntax.PYTHON: "py pyx smk",
+    SourceSyntax.NOTEBOOK: "ipynb",
+    SourceSyntax.SCRIPT: "R r Rmd qmd rb jl awk tcl exs cmake",
+    SourceSyntax.CONFIGURATION: "yaml yml toml ini cfg",
+    SourceSyntax.SIGILS: "pl pm php",
+    SourceSyntax.JAVASCRIPT: "js mjs cjs jsx ts mts cts tsx",
+    SourceSyntax.C: "c h cc cpp cxx hpp hh cu cuh go rs java kt scala groovy nf cs swift zig",
+    SourceSyntax.OTHER: "lua m f f90 F90 hs ml do",
 }
 SYNTAX_BY_SUFFIX = {f".{x}": syntax for syntax, words in _SUFFIXES.items() for x in words.split()}
 
@@ -51,12 +51,12 @@ _DOCSTRING = rf"(?:\A(?:\s|#[^\n]*+)*+|:[ \t]*+\n\s*+)r?(?:{_LONG_STRING})"
 _HASHED = rf"({_STRING})|(?<![$\\])#[^\n]*+"
 _SLASHED = rf"({_STRING}|`[^`]*+`?)|(?<![\\:])//[^\n]*+|(?<!\\)/\*.*?(?:\*/|\Z)"
 _COMMENTS = {
-    Syntax.PYTHON: rf"{_DOCSTRING}|({_LONG_STRING}|{_STRING})|#[^\n]*+",
-    Syntax.SCRIPT: _HASHED,
-    Syntax.CONFIGURATION: _HASHED,
-    Syntax.SIGILS: _HASHED + r"|(?m:^)[ \t]*+//[^\n]*+",
-    Syntax.JAVASCRIPT: _SLASHED,
-    Syntax.C: _SLASHED,
+    SourceSyntax.PYTHON: rf"{_DOCSTRING}|({_LONG_STRING}|{_STRING})|#[^\n]*+",
+    SourceSyntax.SCRIPT: _HASHED,
+    SourceSyntax.CONFIGURATION: _HASHED,
+    SourceSyntax.SIGILS: _HASHED + r"|(?m:^)[ \t]*+//[^\n]*+",
+    SourceSyntax.JAVASCRIPT: _SLASHED,
+    SourceSyntax.C: _SLASHED,
 }
 _ACCESS = r"(?i)env|decouple"
 _LOOKUP = r"(?i)(?:env(?:iron)?(?:\??\.|::?|\{|[(\[]\s*:)|printenv )$"
@@ -106,12 +106,12 @@ def _join_cells(notebook: str) -> str:
     return notebook.replace('\\"', '"')
 
 
-class Source:
+class SourceText:
     """The text of a file that is neither a shell script nor a Makefile, without its comments."""
 
-    def __init__(self, text: str, syntax: Syntax, names: Collection[str]) -> None:
-        if syntax is Syntax.NOTEBOOK:
-            text, syntax = _join_cells(text), Syntax.PYTHON
+    def __init__(self, text: str, syntax: SourceSyntax, names: Collection[str]) -> None:
+        if syntax is SourceSyntax.NOTEBOOK:
+            text, syntax = _join_cells(text), SourceSyntax.PYTHON
         if syntax in _COMMENTS:
             text = re.sub(_COMMENTS[syntax], r"\1", text, flags=re.DOTALL)
         self._text = text = f"\n{text}"
@@ -142,7 +142,7 @@ class Source:
                     break
                 if _is_quoted(before, after):
                     yield name, False
-        if self._names and self.syntax is Syntax.JAVASCRIPT:
+        if self._names and self.syntax is SourceSyntax.JAVASCRIPT:
             words = re.findall(r"\w+", " ".join(re.findall(_DESTRUCTURED, text)))
             yield from ((name, True) for name in self._names if name in words)
         yield from self._list_composed()
@@ -150,10 +150,10 @@ class Source:
     def _is_read(self, before: str, after: str) -> bool:
         if re.search(_LOOKUP, before):
             return not re.match(_ASSIGNED, after)
-        if self.syntax is Syntax.SIGILS:
+        if self.syntax is SourceSyntax.SIGILS:
             return False
         # A shell or `expandvars` may get the string. In JavaScript, ${NAME} is the program's own.
-        return before.endswith("$" if self.syntax is Syntax.JAVASCRIPT else ("$", "${"))
+        return before.endswith("$" if self.syntax is SourceSyntax.JAVASCRIPT else ("$", "${"))
 
     def _list_composed(self) -> Iterator[tuple[str, bool]]:
         """The variables whose names begin with a string, or that are fields of pydantic's."""
@@ -176,11 +176,11 @@ class Source:
 
     def list_paths(self) -> Iterator[Reference]:
         """The names of source files, as in `source("util.R")` or `#include "util.h"`."""
-        if self.syntax is Syntax.CONFIGURATION:
+        if self.syntax is SourceSyntax.CONFIGURATION:
             return
-        may_run = self.syntax is not Syntax.PYTHON or any(x in self._text for x in _LOADERS)
+        may_run = self.syntax is not SourceSyntax.PYTHON or any(x in self._text for x in _LOADERS)
         for match in re.finditer(_SUFFIX, self._text):
-            if not (may_run or SYNTAX_BY_SUFFIX[match[0]] is Syntax.CONFIGURATION):
+            if not (may_run or SYNTAX_BY_SUFFIX[match[0]] is SourceSyntax.CONFIGURATION):
                 continue
             before = self._text[max(0, match.start() - _NEARBY_CHARS) : match.start()]
             stem = re.match(r"[\w./+@-]*", before[::-1])
@@ -189,13 +189,13 @@ class Source:
 
     def list_required(self) -> Iterator[Reference]:
         """The paths that JavaScript, Ruby, Lua or Perl loads, which may lack their suffixes."""
-        if self.syntax not in (Syntax.PYTHON, Syntax.C, Syntax.CONFIGURATION):
+        if self.syntax not in (SourceSyntax.PYTHON, SourceSyntax.C, SourceSyntax.CONFIGURATION):
             for match in re.finditer(_REQUIRED, self._text):
                 yield self._refer(match[1] or match[2].replace("::", "/"), match.start())
 
     def list_modules(self) -> Iterator[Reference]:
         """The modules that Python may import. A relative one begins with dots."""
-        if self.syntax not in (Syntax.PYTHON, Syntax.OTHER):
+        if self.syntax not in (SourceSyntax.PYTHON, SourceSyntax.OTHER):
             return
         for match in re.finditer(_PYTHON_IMPORT, self._text):
             package = match[1] or ""

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from econode.machine.platforms import GLIBC_MIN, MACHINE, Glibc
 
 
-class Target(NamedTuple):
+class TargetPlatform(NamedTuple):
     """A seller's Linux. The defaults fit every seller with this machine's processor."""
 
     machine: str = MACHINE

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from econode.project.code_files import CodeFiles, is_program
 from econode.project.shell_statements import list_statements
-from econode.project.source_names import SYNTAX_BY_SUFFIX, Source, Syntax
+from econode.project.source_names import SYNTAX_BY_SUFFIX, SourceSyntax, SourceText
 
 _SHELLS = frozenset({"sh", "bash", "dash", "zsh", "ksh", "source", "."})
 _INERT = frozenset(
@@ -37,16 +37,16 @@ _SOURCES_BY_TOOL = {
 }
 """The files that a tool finds by itself, in the folders that it is given or in the current one."""
 _SYNTAX_BY_NAME = {
-    **dict.fromkeys(_MAKEFILES, Syntax.MAKE),
-    **dict.fromkeys(("justfile", "Justfile", "CMakeLists.txt"), Syntax.SCRIPT),
-    "Snakefile": Syntax.PYTHON,
+    **dict.fromkeys(_MAKEFILES, SourceSyntax.MAKE),
+    **dict.fromkeys(("justfile", "Justfile", "CMakeLists.txt"), SourceSyntax.SCRIPT),
+    "Snakefile": SourceSyntax.PYTHON,
 }
 _SYNTAX_BY_PROGRAM = {
-    **dict.fromkeys(_SHELLS, Syntax.SHELL),
-    **dict.fromkeys(("perl", "php"), Syntax.SIGILS),
-    **dict.fromkeys(("Rscript", "ruby", "julia"), Syntax.SCRIPT),
-    **dict.fromkeys(("node", "deno", "bun"), Syntax.JAVASCRIPT),
-    "python": Syntax.PYTHON,
+    **dict.fromkeys(_SHELLS, SourceSyntax.SHELL),
+    **dict.fromkeys(("perl", "php"), SourceSyntax.SIGILS),
+    **dict.fromkeys(("Rscript", "ruby", "julia"), SourceSyntax.SCRIPT),
+    **dict.fromkeys(("node", "deno", "bun"), SourceSyntax.JAVASCRIPT),
+    "python": SourceSyntax.PYTHON,
 }
 _PACKAGE_RUNNERS = frozenset({"npm", "pnpm", "yarn", "bun"})
 _IMPLIED_SUFFIXES = ("", ".js", ".ts", ".mjs", ".cjs", ".tsx", "/index.js", "/index.ts")
@@ -111,18 +111,18 @@ class VariableSearch:
 
     # --- texts and files --------------------------------------------------------------------------
 
-    def _add_text(self, text: str, syntax: Syntax, context: _Context) -> None:
+    def _add_text(self, text: str, syntax: SourceSyntax, context: _Context) -> None:
         if self._is_new(text, syntax, context) and self.files.charge(len(text)):
             self._waiting.append(partial(self._search_text, text, syntax, context))
 
     def _add_files(
-        self, paths: Iterable[str], context: _Context, syntax: Syntax | None = None
+        self, paths: Iterable[str], context: _Context, syntax: SourceSyntax | None = None
     ) -> None:
         for path in paths:
             if self._is_new(path, context.folder, context.assigned, syntax):
                 self._waiting.append(partial(self._open, context._replace(file=path), syntax))
 
-    def _open(self, context: _Context, implied: Syntax | None) -> None:
+    def _open(self, context: _Context, implied: SourceSyntax | None) -> None:
         stem, suffix = os.path.splitext(context.file)
         syntax = _SYNTAX_BY_NAME.get(os.path.basename(context.file))
         syntax = syntax or SYNTAX_BY_SUFFIX.get(suffix) or implied
@@ -132,7 +132,9 @@ class VariableSearch:
         elif content and self.files.charge(len(content)):
             text = content.decode("utf-8-sig", "replace").replace("\r\n", "\n")
             interpreter = re.findall(r"[A-Za-z]+", text[:200].partition("\n")[0])
-            self._search_text(text, syntax or _find_syntax(interpreter) or Syntax.OTHER, context)
+            self._search_text(
+                text, syntax or _find_syntax(interpreter) or SourceSyntax.OTHER, context
+            )
         if suffix in (".h", ".hpp", ".hh", ".cuh"):
             self._add_compiled(stem, context)
 
@@ -153,17 +155,17 @@ class VariableSearch:
             if is_named:
                 self._note(name, context)
 
-    def _search_text(self, text: str, syntax: Syntax, context: _Context) -> None:
-        if syntax is Syntax.MAKE:
+    def _search_text(self, text: str, syntax: SourceSyntax, context: _Context) -> None:
+        if syntax is SourceSyntax.MAKE:
             from econode.project.makefiles import to_shell  # most commands need none
 
             self._search_shell(to_shell(text, self._names), context)
-        elif syntax is Syntax.SHELL:
+        elif syntax is SourceSyntax.SHELL:
             self._search_shell(text, context)
         else:
-            self._search_source(Source(text, syntax, self._names), context)
+            self._search_source(SourceText(text, syntax, self._names), context)
 
-    def _search_source(self, source: Source, context: _Context) -> None:
+    def _search_source(self, source: SourceText, context: _Context) -> None:
         self._mentions_environment = self._mentions_environment or source.mentions_environment()
         for name, is_sure in source.list_variables():
             self._note(name, context, is_sure)
@@ -174,7 +176,7 @@ class VariableSearch:
                 self._add_files(self.files.find(path, wider), context.add(assigned))
         suffixes = (*_IMPLIED_SUFFIXES, os.path.splitext(context.file)[1], ".pm")
         for path, assigned in source.list_required():
-            is_package = source.syntax is Syntax.JAVASCRIPT and not path.startswith(".")
+            is_package = source.syntax is SourceSyntax.JAVASCRIPT and not path.startswith(".")
             if not is_package and self._is_new(path, folders, assigned, context.assigned, "module"):
                 for suffix in suffixes:  # TypeScript imports x.ts as x.js
                     found = self.files.find(path.removesuffix(".js") + suffix, wider)
@@ -213,12 +215,12 @@ class VariableSearch:
             inner = context.add(exported)
             for word in words:
                 if nested := re.search(r"(?s)(?:\$\(|`)(.*)", word):
-                    self._add_text(nested[1], Syntax.SHELL, inner)
+                    self._add_text(nested[1], SourceSyntax.SHELL, inner)
             self._search_command(words, inner)
             if first_folder != context.folder:  # the `cd` may have been that of a subshell
                 self._search_command(words, inner._replace(folder=first_folder))
             if document:
-                self._add_text(document, _find_syntax(words) or Syntax.OTHER, inner)
+                self._add_text(document, _find_syntax(words) or SourceSyntax.OTHER, inner)
 
     def _enter(self, name: str, context: _Context, *others: str) -> _Context:
         for base in (*context.folders, *others):
@@ -263,7 +265,7 @@ class VariableSearch:
                 break
         return assigned & self._names
 
-    def _add_operand(self, word: str, context: _Context, syntax: Syntax | None) -> None:
+    def _add_operand(self, word: str, context: _Context, syntax: SourceSyntax | None) -> None:
         """`syntax` is that of the interpreter which gets the word as its script."""
         name = _find_path(word)
         if name.endswith(".o"):
@@ -279,7 +281,7 @@ class VariableSearch:
         if application := re.fullmatch(r"([\w.]+):\w+", word):  # as uvicorn takes it
             self._add_module(application[1], context)
         elif not paths and re.search(r"[\s(\[{]", word):
-            self._add_text(word, Syntax.OTHER, context)
+            self._add_text(word, SourceSyntax.OTHER, context)
 
     def _add_tool(self, program: str, arguments: list[str], context: _Context) -> None:
         values = dict(pairwise(arguments))
@@ -301,7 +303,7 @@ class VariableSearch:
         else:
             context = self._enter(values.get("-C", "."), context)
             for name in [values["-f"]] if "-f" in values else _MAKEFILES:
-                self._add_files(self.files.find(name, [context.folder]), context, Syntax.MAKE)
+                self._add_files(self.files.find(name, [context.folder]), context, SourceSyntax.MAKE)
 
     def _add_scripts(self, arguments: list[str], context: _Context) -> None:
         """Follow the scripts of package.json that `npm` is told to run."""
@@ -312,7 +314,7 @@ class VariableSearch:
                 scripts = json.loads(self.files.read(path, is_source=True))["scripts"]
                 for name in (lead + x for x in arguments for lead in ("pre", "", "post")):
                     if isinstance(script := scripts.get(name), str):
-                        self._add_text(script, Syntax.SHELL, context._replace(file=path))
+                        self._add_text(script, SourceSyntax.SHELL, context._replace(file=path))
 
     def _add_entry_point(self, program: str, context: _Context) -> None:
         """Follow a program that the project itself installs, as `train = "lab.cli:main"` does."""
@@ -331,7 +333,7 @@ def _find_path(word: str) -> str:
     return re.split(r"[=`]|\)(?=/)", word)[-1]
 
 
-def _find_syntax(words: Iterable[str]) -> Syntax | None:
+def _find_syntax(words: Iterable[str]) -> SourceSyntax | None:
     """The language of the last interpreter among the words."""
     programs = (os.path.basename(word) for word in words)
     found = [_SYNTAX_BY_PROGRAM.get(x.rstrip("0123456789.") or x) for x in programs]

@@ -57,7 +57,7 @@ class ChainPlan(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=T
     expects_same_inputs: bool = False
 
 
-class Spare(Answer, frozen=True, forbid_unknown_fields=True):
+class FallbackOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """A job's encoded `order` for one seller. Without `cores`, it borrows idle ones."""
 
     seller: Annotated[str, msgspec.Meta(max_length=64)]
@@ -70,7 +70,7 @@ class StartPlan(Answer, frozen=True, forbid_unknown_fields=True):
     """Either the `chain` that a detached job is part of, or the `spares` with which it may move."""
 
     chain: ChainPlan | None = None
-    spares: Annotated[tuple[Spare, ...], msgspec.Meta(max_length=256)] = ()
+    spares: Annotated[tuple[FallbackOrder, ...], msgspec.Meta(max_length=256)] = ()
 
 
 class StartShown(Answer, frozen=True):

@@ -7,11 +7,11 @@ import time
 from contextlib import aclosing
 from functools import partial
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.transport import Step
 from econode.errors import Refused
 from econode.outcomes import Accept, OpenTask
-from econode.tasks.follower import Follower
+from econode.tasks.follower import TaskFollower
 
 ANSWERS_MAX = 32
 """The most answers that are sent together. Each takes a connection to the node."""
@@ -20,7 +20,7 @@ JUDGING_S_MAX = 1.0
 
 
 async def answer_delivered(
-    caller: Caller, follower: Follower, first: OpenTask, accept: Accept | None
+    caller: ApiCaller, follower: TaskFollower, first: OpenTask, accept: Accept | None
 ) -> None:
     """Answer the result of `first`, and the others that wait for an answer by now."""
     answers: list[Step] = []
@@ -40,7 +40,7 @@ async def answer_delivered(
         await _send(caller, answers)
 
 
-async def _send(caller: Caller, answers: list[Step]) -> None:
+async def _send(caller: ApiCaller, answers: list[Step]) -> None:
     """Send the answers together, and then one by one those that exceeded a limit.
 
     Each answer under way holds a fee of the API token's credits, and counts as a request.

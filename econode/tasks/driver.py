@@ -1,11 +1,11 @@
 """Runs a job in one loop: opens tasks while sellers have capacity, and follows the open ones.
 
-A `Parcel` holds the inputs of one task. A task with several inputs is a pack.
+A `TaskInputs` holds the inputs of one task. A task with several inputs is a pack.
 
 A job is all tasks of one `map` or submission. The `Feeder` uploads inputs and opens tasks, and the
-`Follower` waits for tasks to end. Each open task reserves some of the buyer's credits, so further
-tasks may have to wait until credits are free. A job that was interrupted can be resumed, and then
-reuses the tasks of its earlier attempt.
+`TaskFollower` waits for tasks to end. Each open task reserves some of the buyer's credits, so
+further tasks may have to wait until credits are free. A job that was interrupted can be resumed,
+and then reuses the tasks of its earlier attempt.
 """
 
 from collections.abc import AsyncGenerator
@@ -14,21 +14,21 @@ from typing import Any
 
 from econode.errors import Error
 from econode.outcomes import OpenTask
-from econode.tasks.feeder import Feeder, Parcel
-from econode.tasks.follower import Follower
-from econode.tasks.scheduler import AHEAD, Capacity
+from econode.tasks.feeder import Feeder, TaskInputs
+from econode.tasks.follower import TaskFollower
+from econode.tasks.scheduler import AHEAD, TaskAllowance
 
 CREDITS_RETRY_S = 0.5
 """Seconds between two attempts to open a task while other jobs hold the credits."""
 
 
-async def submit_all(feeder: Feeder[Any]) -> AsyncGenerator[Parcel[Any], None]:
+async def submit_all(feeder: Feeder[Any]) -> AsyncGenerator[TaskInputs[Any], None]:
     """Open one task for each input, as fast as credits allow, and yield its parcel.
 
     Raises the error of the first input that cannot be submitted.
     """
     while feeder.has_more:
-        if (parcels := await feeder.advance(Capacity(AHEAD))) is None:
+        if (parcels := await feeder.advance(TaskAllowance(AHEAD))) is None:
             await feeder.caller.sleep(CREDITS_RETRY_S)
         for parcel in parcels or ():
             if parcel.fault is not None:
@@ -37,8 +37,8 @@ async def submit_all(feeder: Feeder[Any]) -> AsyncGenerator[Parcel[Any], None]:
 
 
 async def drive(
-    feeder: Feeder[Any], follower: Follower
-) -> AsyncGenerator[Parcel[Any] | OpenTask, None]:
+    feeder: Feeder[Any], follower: TaskFollower
+) -> AsyncGenerator[TaskInputs[Any] | OpenTask, None]:
     """Run a job: open tasks with `feeder`, and wait for them with `follower`.
 
     Yields each parcel once it has a task or an error, and each task once it has ended or has
@@ -76,7 +76,7 @@ async def drive(
         raise submit_error
 
 
-def _follow(feeder: Feeder[Any], follower: Follower, parcel: Parcel[Any]) -> None:
+def _follow(feeder: Feeder[Any], follower: TaskFollower, parcel: TaskInputs[Any]) -> None:
     if followed := follower.tasks.get(parcel.task):  # a resumed job found more inputs of this pack
         pairs = zip(followed.inputs, parcel.inputs, strict=True)
         # A negative number marks a placeholder, which must not replace a known input.

@@ -1,8 +1,8 @@
 """Reads a job's inputs, uploads them, and opens as many tasks as the scheduler allows.
 
-A task with several inputs is a pack. A `Capacity` says how many tasks, of how many inputs, may be
-opened now. A mark is a digest of an input, by which a resumed job finds and adopts the task that an
-earlier attempt opened for that input.
+A task with several inputs is a pack. A `TaskAllowance` says how many tasks, of how many inputs, may
+be opened now. A mark is a digest of an input, by which a resumed job finds and adopts the task that
+an earlier attempt opened for that input.
 
 A job is all tasks of one `map`, submission or Executor. A committee is the group of nodes that
 auctions the tasks and records them in its log. It charges a fee even for a request that it refuses.
@@ -20,14 +20,20 @@ from itertools import accumulate, islice
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from econode.client.blobs import put_all
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.files import InputUploader
 from econode.errors import Error, NoAnswer, NotRunning, Refused, require_field
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import FILES_MAX
 from econode.formats.pack_format import PACK_BYTES_MAX, encode_items
-from econode.tasks.record import JobRecord, warn
-from econode.tasks.scheduler import CHARGED_REFUSALS, Advice, Capacity, Pace, Scheduler
+from econode.tasks.record import JobAttempt, warn
+from econode.tasks.scheduler import (
+    CHARGED_REFUSALS,
+    PackingAdvice,
+    SchedulingOptions,
+    TaskAllowance,
+    TaskScheduler,
+)
 
 INPUT_BYTES_MAX = 64 << 20
 """The size of the largest input that a committee accepts."""
@@ -60,7 +66,7 @@ def is_unanswered(error: Error) -> bool:
     return isinstance(error, NoAnswer | NotRunning) or getattr(error, "status", 0) in (429, 503)
 
 
-class Item(NamedTuple, Generic[T]):
+class BatchItem(NamedTuple, Generic[T]):
     """One input of a batch of tasks: its index, the value that the caller gave, and its bytes.
 
     A resumed job may need only some inputs of a pack that an earlier attempt opened. The pack's
@@ -74,7 +80,7 @@ class Item(NamedTuple, Generic[T]):
 
 
 @dataclass(slots=True)
-class Parcel(Generic[T]):
+class TaskInputs(Generic[T]):
     """The inputs of a batch that share one task: one input, or a pack of many.
 
     It has either the id of that task (`task`) or the error that prevented submitting it (`fault`).
@@ -82,7 +88,7 @@ class Parcel(Generic[T]):
     task that was adopted from an earlier attempt.
     """
 
-    inputs: Sequence[Item[T]]
+    inputs: Sequence[BatchItem[T]]
     size_bytes: int = 0
     digest: str = ""
     task: str = ""
@@ -101,7 +107,7 @@ class Feeder(Generic[T]):
 
     def __init__(
         self,
-        caller: Caller,
+        caller: ApiCaller,
         capability: str,
         inputs: Iterable[T],
         read: Callable[[T], bytes],
@@ -130,22 +136,22 @@ class Feeder(Generic[T]):
         self._key = key
         self._params = {"anywhere": "true"} if anywhere else None
         self._unread_inputs = enumerate(inputs)
-        self._requeued: deque[Sequence[Item[T]]] = deque()
-        self._uploaded: deque[Parcel[T]] = deque()
+        self._requeued: deque[Sequence[BatchItem[T]]] = deque()
+        self._uploaded: deque[TaskInputs[T]] = deque()
         self._is_exhausted = False
-        self._adopted: dict[str, list[Item[Any]]] = {}
+        self._adopted: dict[str, list[BatchItem[Any]]] = {}
         self._adopted_bytes = 0
         self._has_checked_cost = False
-        self.join(None, Scheduler(Pace(may_pack=False)))
+        self.join(None, TaskScheduler(SchedulingOptions(may_pack=False)))
         self.count = 0
         """The number of inputs that were read so far."""
         self.position: int | None = None
         """The log position at which the first tasks were opened; their events come after it."""
         self.last_response: Any = None
         """The node's response to the last request that opened tasks."""
-        self._leftover_capacity: Capacity | None = None
+        self._leftover_capacity: TaskAllowance | None = None
         """Set if the node opened only some tasks of the last request, because the others should go
-        to another committee. It is the `Capacity` for those other tasks."""
+        to another committee. It is the `TaskAllowance` for those other tasks."""
         self._charged_refusals = 0
         self.unanswered_request: tuple[str, dict[str, Any]] | None = None
         """The idempotency key and the body of a request that got no response. `advance` sends that
@@ -153,8 +159,8 @@ class Feeder(Generic[T]):
 
     def join(
         self,
-        record: JobRecord | None,
-        scheduler: Scheduler,
+        record: JobAttempt | None,
+        scheduler: TaskScheduler,
         mark: Callable[[T], bytes] | None = None,
     ) -> None:
         """Attach the feeder to a job's record and scheduler.
@@ -182,7 +188,7 @@ class Feeder(Generic[T]):
         before."""
         self._is_exhausted = False
 
-    def requeue(self, inputs: Sequence[Item[T]]) -> None:
+    def requeue(self, inputs: Sequence[BatchItem[T]]) -> None:
         """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
         into smaller tasks, before any new input."""
         inputs = [item for item in inputs if item.number >= 0]
@@ -190,7 +196,7 @@ class Feeder(Generic[T]):
         size = 1 if len(inputs) <= TASKS_PER_REQUEST else part_size
         self._requeued += (inputs[start : start + size] for start in range(0, len(inputs), size))
 
-    async def find_capacity(self, inputs_left: int | None = None) -> Capacity | None:
+    async def find_capacity(self, inputs_left: int | None = None) -> TaskAllowance | None:
         """Ask the scheduler how many tasks may be opened now. If the scheduler needs the node's
         advice on pack sizes, fetch that first.
 
@@ -209,7 +215,7 @@ class Feeder(Generic[T]):
                 **(self._params or {}),
             }
             response = await self.caller.ask_json("GET", "/v1/packs/size", params)
-            advice = Advice(
+            advice = PackingAdvice(
                 response["items"], response["slots"], response["measuring"], response["run_us"]
             )
             scheduler.note_advice(advice, time.monotonic())
@@ -217,7 +223,7 @@ class Feeder(Generic[T]):
                 await self.caller.sleep(_POLL_S)
         return scheduler.find_capacity(time.monotonic())
 
-    async def advance(self, capacity: Capacity) -> list[Parcel[T]] | None:
+    async def advance(self, capacity: TaskAllowance) -> list[TaskInputs[T]] | None:
         """Submit further tasks of the batch. Returns their inputs, each with its task or error.
 
         Returns None if the next task must wait for credits or sellers. Raises Error for a failure
@@ -227,7 +233,7 @@ class Feeder(Generic[T]):
             return None
         if not self._uploaded:
             ready = await self._read_and_upload(
-                Capacity(min(capacity.tasks, TASKS_PER_REQUEST), capacity.items)
+                TaskAllowance(min(capacity.tasks, TASKS_PER_REQUEST), capacity.items)
             )
             ready += await self._pop_adopted()
             if ready or not self._uploaded:
@@ -267,13 +273,13 @@ class Feeder(Generic[T]):
         await self._request_hedging(response["tasks"])
         return [self._uploaded.popleft() for _ in response["tasks"]]
 
-    async def _pop_adopted(self) -> list[Parcel[T]]:
+    async def _pop_adopted(self) -> list[TaskInputs[T]]:
         adopted = self._adopted
         self._adopted = {}
         self._adopted_bytes = 0
         await self._request_hedging([task for task, items in adopted.items() if len(items) == 1])
         return [
-            Parcel(items, sum(len(item.data) for item in items), task=task)
+            TaskInputs(items, sum(len(item.data) for item in items), task=task)
             for task, items in adopted.items()
         ]
 
@@ -308,7 +314,9 @@ class Feeder(Generic[T]):
         for note in notes:
             (self.on_notice or warn)(note)
 
-    def _handle_refusal(self, refused: Refused, batch: list[Parcel[T]]) -> list[Parcel[T]] | None:
+    def _handle_refusal(
+        self, refused: Refused, batch: list[TaskInputs[T]]
+    ) -> list[TaskInputs[T]] | None:
         if refused.type in CHARGED_REFUSALS:
             self._charged_refusals += 1
         # A retry with the same idempotency key would only get the same refusal again.
@@ -334,15 +342,15 @@ class Feeder(Generic[T]):
         self._uploaded[0].fault = refused
         return [self._uploaded.popleft()]
 
-    async def _read_and_upload(self, capacity: Capacity) -> list[Parcel[T]]:
+    async def _read_and_upload(self, capacity: TaskAllowance) -> list[TaskInputs[T]]:
         """Read the inputs of further tasks, and upload them to the node.
 
         Returns a parcel with an error for each input that is unreadable or too large. If the upload
         fails, the inputs are queued again for the next call.
         """
-        groups: list[Sequence[Item[T]]] = []
-        parcels: list[Parcel[T]] = []
-        faulty: list[Parcel[T]] = []
+        groups: list[Sequence[BatchItem[T]]] = []
+        parcels: list[TaskInputs[T]] = []
+        faulty: list[TaskInputs[T]] = []
         contents: list[bytes] = []
         deadline_s = time.monotonic() + READ_S_MAX if capacity.items > 1 else float("inf")
         # If the tasks share a bonus pool, they must all be opened by one request, so the limit on a
@@ -368,7 +376,7 @@ class Feeder(Generic[T]):
                 contents.append(items[0] if len(items) == 1 else encode_items(items))
                 # Keep the bytes only for packs, since only their inputs are ever submitted again.
                 retained = inputs if len(inputs) > 1 else [inputs[0]._replace(data=b"")]
-                parcels.append(Parcel(retained, len(contents[-1])))
+                parcels.append(TaskInputs(retained, len(contents[-1])))
             file_bytes = self.count_uploaded_bytes() - uploaded_before
             if sum(map(len, contents)) + self._adopted_bytes + file_bytes >= bytes_max:
                 break  # a task with a large file should not wait for further uploads
@@ -385,11 +393,11 @@ class Feeder(Generic[T]):
         return faulty
 
     async def _read_task_inputs(
-        self, capacity: Capacity, deadline_s: float, faulty: list[Parcel[T]]
-    ) -> list[Item[T]]:
+        self, capacity: TaskAllowance, deadline_s: float, faulty: list[TaskInputs[T]]
+    ) -> list[BatchItem[T]]:
         """Read the inputs of one task. An input that does not fit into the pack is queued for the
         next task."""
-        inputs: list[Item[T]] = []
+        inputs: list[BatchItem[T]] = []
         size = 0
         end = self.count + capacity.items
         pack_files: set[tuple[bytes, int]] = set()
@@ -397,13 +405,13 @@ class Feeder(Generic[T]):
             self.count = number + 1
             try:
                 mark = self._digest_input(value) if self._digest_input else b""
-                if mark and await self._adopt(Item(number, value, b"", mark)):
+                if mark and await self._adopt(BatchItem(number, value, b"", mark)):
                     if self._adopted_bytes >= REQUEST_BYTES_MAX:
                         return inputs
                     continue
-                item = Item(number, value, await self._read_checked(value), mark)
+                item = BatchItem(number, value, await self._read_checked(value), mark)
             except (OSError, TypeError, ValueError, Refused) as fault:
-                faulty.append(Parcel([Item(number, value, b"")], fault=fault))
+                faulty.append(TaskInputs([BatchItem(number, value, b"")], fault=fault))
                 continue
             files_before = len(pack_files)
             size = size + len(item.data)
@@ -421,7 +429,7 @@ class Feeder(Generic[T]):
         self._is_exhausted = self.count < end
         return inputs
 
-    async def _adopt(self, item: Item[T]) -> bool:
+    async def _adopt(self, item: BatchItem[T]) -> bool:
         """Attach an input to the task that an earlier attempt opened for it, if there is such a
         task. Returns whether there is.
 
@@ -433,7 +441,7 @@ class Feeder(Generic[T]):
         if placed.items > 1:
             item = item._replace(data=await self._read_checked(item.given))
         if placed.task not in self._adopted:
-            self._adopted[placed.task] = [Item(-1, None, b"")] * placed.items
+            self._adopted[placed.task] = [BatchItem(-1, None, b"")] * placed.items
         self._adopted[placed.task][placed.number] = item
         self._adopted_bytes += len(item.data) if placed.items > 1 else _ASSUMED_INPUT_BYTES
         return True
@@ -446,7 +454,7 @@ class Feeder(Generic[T]):
             raise Refused(413, "too-large", detail, "", "split the input into several tasks")
         return data
 
-    def _describe_task(self, parcel: Parcel[T], run_us: int) -> dict[str, Any]:
+    def _describe_task(self, parcel: TaskInputs[T], run_us: int) -> dict[str, Any]:
         task: dict[str, Any] = {"capability": self._capability, "input": parcel.digest}
         if len(parcel.inputs) > 1:
             task["items"] = len(parcel.inputs)
@@ -455,7 +463,7 @@ class Feeder(Generic[T]):
         return task
 
     async def _open_tasks(
-        self, batch: list[Parcel[T]], run_us: int, attempts: int = ATTEMPTS
+        self, batch: list[TaskInputs[T]], run_us: int, attempts: int = ATTEMPTS
     ) -> Any:
         tasks = [self._describe_task(parcel, run_us) for parcel in batch]
         body = {**self._request, "tasks": tasks, "paced": True}

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Any
 
-from econode.client.caller import TOO_MANY_STREAMS, Caller
+from econode.client.caller import TOO_MANY_STREAMS, ApiCaller
 from econode.errors import Refused
 from econode.outcomes import FINAL_STATES, OpenTask
 from econode.tasks.shared_events import SharedEvents
@@ -37,7 +37,7 @@ def _may_have_successor(ended: OpenTask, outcome: str) -> bool:
     return outcome != "settled" or bool(ended.refused)
 
 
-class Follower:
+class TaskFollower:
     """Follows `tasks` until it is closed.
 
     The callback `on_fact` gets each fact (a record in a committee's log) before it is handled, and
@@ -47,7 +47,7 @@ class Follower:
 
     def __init__(
         self,
-        caller: Caller,
+        caller: ApiCaller,
         on_fact: Callable[[Any], None] = lambda _: None,
         *,
         is_whole: bool = False,
@@ -183,7 +183,7 @@ class Follower:
         status = await self._get_caller(committee).ask_json("GET", "/v1/status")
         return int(status["position"])
 
-    def _get_caller(self, committee: str) -> Caller:
+    def _get_caller(self, committee: str) -> ApiCaller:
         return self._caller.at(committee) if committee else self._caller
 
     async def _read_events(self) -> AsyncGenerator[Any, None]:

@@ -1,6 +1,6 @@
 """Keeps the node's record of a job: its name, budget, progress and tasks.
 
-`JobRecord` is used by the program that runs the job. `AsyncJobs` is the client `node.jobs`.
+`JobAttempt` is used by the program that runs the job. `AsyncJobs` is the client `node.jobs`.
 
 A job is all tasks of one `map`, submission, graph or Executor. A job with a key can be resumed: a
 later attempt (run of the program) reuses the tasks that earlier attempts opened.
@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from econode import responses
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.namespace import Namespace
 from econode.errors import Refused
 
@@ -41,7 +41,7 @@ def warn(text: str) -> None:
         warnings.warn(text, stacklevel=1)
 
 
-class JobRecord:
+class JobAttempt:
     """One attempt at a job. `order` has the fields of `POST /v1/jobs`.
 
     `open` fills `earlier_tasks` with the tasks of earlier attempts that had the same key, by the
@@ -49,7 +49,7 @@ class JobRecord:
     """
 
     def __init__(
-        self, caller: Caller, on_warning: Callable[[str], None] = warn, **order: Any
+        self, caller: ApiCaller, on_warning: Callable[[str], None] = warn, **order: Any
     ) -> None:
         self._caller = caller
         self.tell = on_warning
@@ -118,7 +118,7 @@ class AsyncJobs:
     """Async client of a node's jobs, as `node.jobs`. A job is all tasks of one `map`,
     submission, graph or Executor."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
 
     async def list(self, *, limit: int = 100, cursor: str | None = None) -> responses.JobPage:

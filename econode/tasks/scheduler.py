@@ -26,8 +26,8 @@ TIMING_SAMPLES_MAX = 16
 """The most earlier tasks whose run times the node is asked to base its advice on."""
 MEASURE_S_MAX = 2.0
 GROWTH = 16
-"""A job whose program may stop reading results early (`Pace.is_lazy`) keeps at most this many
-inputs in progress for each input that has finished."""
+"""A job whose program may stop reading results early (`SchedulingOptions.is_lazy`) keeps at most
+this many inputs in progress for each input that has finished."""
 _SLOTS_PER_EARLY_PACK = 3
 """While `GROWTH` limits a job's inputs in progress, they are divided into as many packs as the
 sellers have slots, divided by this number."""
@@ -51,7 +51,7 @@ NO_SELLER_REFUSALS = (*CHARGED_REFUSALS, "not-served", "needs-not-met", "too-few
 _NO_BOUND = 1 << 62
 
 
-class Pace(NamedTuple):
+class SchedulingOptions(NamedTuple):
     """The scheduling options of a caller, such as `map` or an Executor."""
 
     may_pack: bool = True
@@ -68,7 +68,7 @@ class Pace(NamedTuple):
     the remaining inputs on its own machine."""
 
 
-class Advice(NamedTuple):
+class PackingAdvice(NamedTuple):
     """The node's advice on packs.
 
     `items` is the size of the next pack, and `slots` the number of tasks that the sellers can hold
@@ -82,7 +82,7 @@ class Advice(NamedTuple):
     run_us: int = 0
 
 
-class Load(NamedTuple):
+class JobLoad(NamedTuple):
     """A job's current load.
 
     `tasks` and `items` count the tasks and the inputs in progress, and `ended` the finished inputs.
@@ -98,7 +98,7 @@ class Load(NamedTuple):
     awaits_run_times: bool = False
 
 
-class Capacity(NamedTuple):
+class TaskAllowance(NamedTuple):
     """Permission to open up to `tasks` tasks now, each with up to `items` inputs. `run_us` is the
     expected run time of one input."""
 
@@ -107,7 +107,9 @@ class Capacity(NamedTuple):
     run_us: int = 0
 
 
-def choose_capacity(pace: Pace, load: Load, advice: Advice | None) -> Capacity | None:
+def choose_capacity(
+    pace: SchedulingOptions, load: JobLoad, advice: PackingAdvice | None
+) -> TaskAllowance | None:
     """Decide what a job may open now. `advice` is None before the first task.
 
     Returns None if the job should wait. Each request to open tasks costs a round of consensus, so a
@@ -115,7 +117,7 @@ def choose_capacity(pace: Pace, load: Load, advice: Advice | None) -> Capacity |
     """
     if advice is None:
         free = min(pace.initial_tasks, pace.ahead or pace.initial_tasks) - load.tasks
-        return Capacity(free) if free > 0 else None
+        return TaskAllowance(free) if free > 0 else None
     if advice.is_measuring and load.awaits_run_times and load.tasks:
         return None
     slots = advice.slots
@@ -144,11 +146,11 @@ def choose_capacity(pace: Pace, load: Load, advice: Advice | None) -> Capacity |
         if count < worthwhile_count:
             count = 0
     if count > 0 or not load.tasks:
-        return Capacity(max(1, count), pack_size, advice.run_us)
+        return TaskAllowance(max(1, count), pack_size, advice.run_us)
     return None
 
 
-def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
+def _count_singles(pace: SchedulingOptions, load: JobLoad, advice: PackingAdvice) -> int:
     """The number of single-input tasks to open now."""
     if pace.ahead is None:
         limit = (
@@ -167,7 +169,7 @@ def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
     return free if free >= worthwhile_count else 0
 
 
-class Scheduler:
+class TaskScheduler:
     """Tracks the load of one job, and says what it may open.
 
     `timing_samples` holds the ids of recent tasks of the job. The node advises on pack sizes from
@@ -175,9 +177,9 @@ class Scheduler:
     `remaining_budget` is the remaining budget.
     """
 
-    def __init__(self, pace: Pace) -> None:
+    def __init__(self, pace: SchedulingOptions) -> None:
         self.pace = pace
-        self.advice = Advice()
+        self.advice = PackingAdvice()
         self.timing_samples: deque[str] = deque(maxlen=TIMING_SAMPLES_MAX)
         self.tasks = self.other_jobs_tasks = self._items = self._bytes = self._ended = 0
         self.remaining_budget: int | None = None
@@ -189,7 +191,7 @@ class Scheduler:
         self._absent_since_s = inf
         self.paused_until_s = -inf
 
-    def share(self, pace: Pace, open_tasks: int) -> None:
+    def share(self, pace: SchedulingOptions, open_tasks: int) -> None:
         """Set the pace, for one of several jobs that together have `open_tasks` tasks open."""
         self.pace, self.other_jobs_tasks = pace, open_tasks - self.tasks
 
@@ -197,7 +199,7 @@ class Scheduler:
         """Forget the measured tasks, because the next tasks are of another capability."""
         self.timing_samples.clear()
 
-    def find_capacity(self, now_s: float = inf) -> Capacity | None:
+    def find_capacity(self, now_s: float = inf) -> TaskAllowance | None:
         """Return what may be opened now. Without `now_s`, do not wait for the first run times."""
         if self._bytes >= AHEAD_BYTES_MAX:
             return None
@@ -206,7 +208,7 @@ class Scheduler:
             if self.remaining_budget is None
             else int(self.remaining_budget / self._item_cost)
         )
-        load = Load(
+        load = JobLoad(
             tasks=self.tasks + self.other_jobs_tasks,
             items=self._items,
             ended=self._ended,
@@ -237,7 +239,7 @@ class Scheduler:
         sellers' slots may begin only once the job has accepted earlier results."""
         return self.awaits_run_times(now_s) and self.tasks <= self.advice.slots
 
-    def note_advice(self, advice: Advice, now_s: float) -> None:
+    def note_advice(self, advice: PackingAdvice, now_s: float) -> None:
         self.advice, self._first_advice_s = advice, min(self._first_advice_s, now_s)
 
     def note_opened(self, task: str, items: int, size: int, committee: str, reserved: int) -> None:

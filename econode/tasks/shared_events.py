@@ -14,7 +14,7 @@ from copy import copy
 from itertools import chain
 from typing import Any
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.transport import finish
 from econode.client.wakers import Waker, make_waker, wake_all
 
@@ -61,7 +61,7 @@ class _Stream:
         self.takes_newcomers = True
         self._told_s = 0.0
 
-    async def read(self, caller: Caller, is_wanted: Callable[[], bool]) -> None:
+    async def read(self, caller: ApiCaller, is_wanted: Callable[[], bool]) -> None:
         try:
             await self._read(caller, is_wanted)
         except Exception as error:  # a wait that nobody ends would hang its program
@@ -73,7 +73,7 @@ class _Stream:
                 wakers = _pop_wakers(inboxes)
             wake_all(wakers)
 
-    async def _read(self, caller: Caller, is_wanted: Callable[[], bool]) -> None:
+    async def _read(self, caller: ApiCaller, is_wanted: Callable[[], bool]) -> None:
         start, last_id = self.complete_after + 1, None
         while self.takes_newcomers or self.inboxes:
             params = {"topic": "tasks", "from": None if last_id else start}
@@ -118,7 +118,7 @@ class SharedEvents:
     """The events of the committee of `caller`. The stream ends at the first event that finds
     neither a subscriber, nor a block of `expecting`."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
         self._lock = threading.Lock()
         self._stream: _Stream | None = None

@@ -12,20 +12,20 @@ from contextvars import copy_context
 from copy import copy
 from dataclasses import dataclass
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.transport import finish
 from econode.client.wakers import Waker, make_waker, wake_all
 from econode.errors import Error, NoAnswer, Refused
 from econode.tasks.driver import submit_all
-from econode.tasks.feeder import TASKS_PER_REQUEST, Feeder, Parcel, is_unanswered
-from econode.tasks.scheduler import Capacity
+from econode.tasks.feeder import TASKS_PER_REQUEST, Feeder, TaskInputs, is_unanswered
+from econode.tasks.scheduler import TaskAllowance
 
 INPUT_BYTES_MAX = 256 * 1024
 """A larger input is opened alone, so that it delays no other."""
 
 Opened = tuple[str, int]
 """A task's id, and the log position after which its events appear."""
-MakeFeeder = Callable[[Caller, Sequence[bytes]], Feeder[bytes]]
+MakeFeeder = Callable[[ApiCaller, Sequence[bytes]], Feeder[bytes]]
 
 
 @dataclass(slots=True, eq=False)
@@ -40,7 +40,7 @@ class _Order:
 class SharedOpening:
     """The queues of one client's `run`s. Those of one `kind` have the same capability and terms."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
         self._lock = threading.Lock()
         self._queues: dict[Hashable, list[_Order]] = {}
@@ -72,7 +72,7 @@ class SharedOpening:
     ) -> Opened:
         orders: list[_Order] = []
         try:
-            parcels = await feeder.advance(Capacity(1))
+            parcels = await feeder.advance(TaskAllowance(1))
             if orders := self._take(kind):  # they must not wait while this one waits for credits
                 work = finish, self._open_queue(kind, orders, make_feeder)
                 threading.Thread(target=copy_context().run, args=work, daemon=True).start()
@@ -99,7 +99,7 @@ class SharedOpening:
         while orders:
             try:
                 feeder = make_feeder(caller, [order.data for order in orders])
-                for parcel in await feeder.advance(Capacity(len(orders))) or ():
+                for parcel in await feeder.advance(TaskAllowance(len(orders))) or ():
                     if parcel.position is not None:
                         orders[parcel.inputs[0].number].outcome = parcel.task, parcel.position
             except Exception as error:  # a wait that nobody ends would hang its program
@@ -119,7 +119,7 @@ async def _open_alone(feeder: Feeder[bytes]) -> Opened:
     return _read_opened(parcel)
 
 
-def _read_opened(parcel: Parcel[bytes]) -> Opened:
+def _read_opened(parcel: TaskInputs[bytes]) -> Opened:
     if parcel.fault is not None:
         raise parcel.fault
     return parcel.task, parcel.position or 0

@@ -24,18 +24,18 @@ from crdt import facts
 from identity.errors import InvalidSeal
 from identity.keys import PrivateKey
 from identity.sealing import agree, seal_result
-from node.agents.capabilities import LEASE_SECONDS, Offers
+from node.agents.capabilities import LEASE_SECONDS, SoldCapabilities
 from node.agents.contexts import make_context
-from node.agents.findings import Finder, refuse_unreadable
+from node.agents.findings import FindingsWorker, refuse_unreadable
 from node.agents.lagging import REVEALS, is_close_behind
 from node.agents.outputs import Outputs
 from node.agents.pack_runs import run_pack
 from node.agents.pricing.bids import OwnBids
 from node.agents.recall import find_committed_result
-from node.agents.runs import Runs
+from node.agents.runs import ActiveRuns
 from node.agents.silent_auctions import SilentAuctions
 from node.agents.spot_checks import SpotChecker
-from node.agents.work.executor import Failed
+from node.agents.work.executor import FailedRun
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
 from node.network.replication.blob_store import StoreFull
@@ -44,7 +44,7 @@ from node.pbft.listeners import Woken
 from node.place import Place
 from protocols.agents.answering import select_offerable
 from protocols.agents.due_work import list_judging, list_sealed_work, list_work
-from protocols.agents.findings import Failure, Outcome, Output, Rejection
+from protocols.agents.findings import HeldOutput, InputRejection, Outcome, RunFailure
 from protocols.agents.plan import Planner
 from protocols.agents.plan_offer import are_offer_details_current, make_offer
 from protocols.agents.strategies import cost_plus
@@ -52,7 +52,7 @@ from protocols.auction.commit_reveal import encode_rejection
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX, Inventory, Offer
 from protocols.ledger.task_rules.strikes import drop_struck
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 logger = logging.getLogger("econode.agent")
 
@@ -82,7 +82,7 @@ _ROUTINE_FACTS = PAYMENTS | {
 }
 """Facts that give the agent work only if they change its duties."""
 _duty_key = attrgetter("kind", "task", "round", "phase", "deadline_ms", "beat_ms", "key", "output")
-STOPPED = Failure("unreachable")
+STOPPED = RunFailure("unreachable")
 """The failure that a stopping node reports for its runs. With this reason the committee may award
 the task to the same agent again.
 """
@@ -101,8 +101,8 @@ _DISCOVERY_SECONDS = 20.0
 OFFER_PAUSE_SECONDS = 5.0
 """The least time between two offers, even after the committee has paused this agent.
 
-Changes of `Offers`, such as a program that starts or stops serving, are submitted as soon as no
-earlier offer is pending.
+Changes of `SoldCapabilities`, such as a program that starts or stops serving, are submitted as soon
+as no earlier offer is pending.
 """
 
 
@@ -111,10 +111,10 @@ class Agent(Woken):
 
     If the node is a committee member, it also submits inventories: when a task's phase is overdue,
     it lists the accounts whose operations for that phase it has received. The agents of all
-    committees share the node's `Executor`, and so its worker processes.
+    committees share the node's `CapabilityExecutor`, and so its worker processes.
     """
 
-    def __init__(self, place: Place, offers: Offers, tell_run: TellRun) -> None:
+    def __init__(self, place: Place, offers: SoldCapabilities, tell_run: TellRun) -> None:
         super().__init__()
         self._place = place
         self._node = node = place.node
@@ -135,8 +135,8 @@ class Agent(Woken):
         self._outcome_duties: dict[bytes, Duty] = {}
         """The duty that produced each outcome, so that a failure is retried in a later round."""
         self._outputs = Outputs(node.blobs.store)
-        self._runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
-        self._recovery_runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
+        self._runs = ActiveRuns(place, tell_run, self._note_run_ended, RUNS_MAX)
+        self._recovery_runs = ActiveRuns(place, tell_run, self._note_run_ended, RUNS_MAX)
         """The runs that recover, after a restart, the results that the agent had committed to. They
         search the blob store first, and otherwise run the task again.
         """
@@ -149,8 +149,8 @@ class Agent(Woken):
         the node is behind the committee.
         """
         self._submitted_changes = 0
-        """The value of `Offers.changes` when the last offer was submitted."""
-        self._finder = Finder(
+        """The value of `SoldCapabilities.changes` when the last offer was submitted."""
+        self._finder = FindingsWorker(
             place,
             offers.judges,
             lambda: self._news.set(),
@@ -161,7 +161,7 @@ class Agent(Woken):
         self._own_bids = OwnBids(place, offers.pricers, lambda: self._news.set())
         node.executor.health.on_change.append(lambda: self._news.set())
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         self._own_bids.on_executed(executed)
         if (
             self._seen is None
@@ -264,7 +264,7 @@ class Agent(Woken):
         me = self._node.key.public
         for task_id, cause in list(self._outcome_duties.items()):
             open_task = state.books.tasks.get(task_id)
-            has_failed = isinstance(self._outcomes[task_id], Failure)
+            has_failed = isinstance(self._outcomes[task_id], RunFailure)
             if open_task is None or (has_failed and open_task.round != cause.round):
                 del self._outcomes[task_id], self._outcome_duties[task_id]
         self._recover_committed(nursery)
@@ -339,7 +339,7 @@ class Agent(Woken):
             began_s = trio.current_time()
             with self._outputs.expect():
                 result = await self._run_input(duty, data, key, blob)
-            if isinstance(result, Failed):
+            if isinstance(result, FailedRun):
                 if result.rejection is not None and duty.rules.paid_rejections:
                     await self._outputs.keep(encode_rejection(result.rejection))
                 return _report_failure(duty, result)
@@ -348,7 +348,7 @@ class Agent(Woken):
             logger.info("", extra=event)
             output, outcome = result
             if len(output) > BLOB_BYTES_MAX:  # encryption adds some bytes
-                return Failure("output"), False
+                return RunFailure("output"), False
             await self._outputs.keep(output)
         except InvalidSeal as error:
             return refuse_unreadable(duty, error), False
@@ -359,12 +359,12 @@ class Agent(Woken):
                 error,
                 extra=about("work_failed_here", task=duty.task),
             )
-            return Failure("blob"), True
+            return RunFailure("blob"), True
         return outcome, False
 
     async def _run_input(
         self, duty: Duty, data: bytes, key: bytes | None, blob: bytes
-    ) -> tuple[bytes, Output] | Failed:
+    ) -> tuple[bytes, HeldOutput] | FailedRun:
         """Run the input `data`; returns the result's bytes and digest.
 
         If `data` was decrypted from `blob` with `key`, the result is encrypted, too.
@@ -374,10 +374,12 @@ class Agent(Woken):
         if duty.items > 1:
             return await run_pack(executor, duty, data, context)
         outcome = await executor.execute(duty.capability, data, duty.task, duty.lease_ms, context)
-        if isinstance(outcome, Failed):
+        if isinstance(outcome, FailedRun):
             return outcome
         output = outcome.output if key is None else seal_result(key, blob, outcome.output)
-        return output, Output(hashlib.sha256(output).digest(), len(output), None, outcome.run_us)
+        return output, HeldOutput(
+            hashlib.sha256(output).digest(), len(output), None, outcome.run_us
+        )
 
     def _submit_planned(self, *, only_reveals: bool = False) -> None:
         place = self._place
@@ -422,7 +424,7 @@ class Agent(Woken):
             self._finder.mark_submitted(body)
 
 
-def _report_failure(duty: Duty, failed: Failed) -> tuple[Outcome, bool]:
+def _report_failure(duty: Duty, failed: FailedRun) -> tuple[Outcome, bool]:
     """Log a run without a result. Returns its outcome, and whether the failure is transient."""
     is_rejected = failed.rejection is not None
     reason = "rejected" if is_rejected else failed.reason.value
@@ -434,8 +436,8 @@ def _report_failure(duty: Duty, failed: Failed) -> tuple[Outcome, bool]:
         extra=about("capability_failed", task=duty.task, reason=reason),
     )
     if failed.rejection is not None:
-        return Rejection(failed.rejection), False
-    return Failure(failed.reason.value), failed.is_passing
+        return InputRejection(failed.rejection), False
+    return RunFailure(failed.reason.value), failed.is_passing
 
 
 def compute_agent_secret(key: PrivateKey) -> bytes:

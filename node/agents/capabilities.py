@@ -23,9 +23,9 @@ from crdt.facts import OfferedCapability
 from crdt.facts.resources import SERVED_MAX
 from econode.agents.pricing import BY_PROGRAM
 from node.agents.pricing.pricer import Pricer
-from node.agents.pricing.sources import ProgramSource, Source, StrategySource
-from node.agents.work.admission import Admission, read_resources
-from node.agents.work.executor import Executor, Limits
+from node.agents.pricing.sources import PriceSource, ProgramSource, StrategySource
+from node.agents.work.admission import RunAdmission, read_resources
+from node.agents.work.executor import CallLimits, CapabilityExecutor
 from node.agents.work.health import is_port_closed
 from node.home import config
 from node.home.buyers import parse_buyers
@@ -38,7 +38,7 @@ from node.machine.gpus import list_gpus
 from node.native.promise import TARGET
 from node.scripts.forms import FUELLED
 from node.text.tolerances import encode_tolerance
-from protocols.agents.samples import Sample
+from protocols.agents.samples import SampleDigests
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.genesis import PPM
 from protocols.ledger.checking import WAYS
@@ -62,7 +62,7 @@ class Loan:
     unless the program renews it before.
     """
 
-    item: config.Capability
+    item: config.CapabilityConfig
     spec: CapabilitySpec
     judge: CapabilitySpec | None
     jobs: int
@@ -74,8 +74,8 @@ class Loan:
     probes: int = 0
     """How often its port was found open since the last renewal. The node counts probes instead of
     seconds, so that the time in which it stood still itself is not held against the program."""
-    limits: Limits | None = None
-    sample: Sample | None = None
+    limits: CallLimits | None = None
+    sample: SampleDigests | None = None
 
     @property
     def is_late(self) -> bool:
@@ -87,13 +87,13 @@ class Loan:
         self.probes = 0
 
 
-class Offers:
+class SoldCapabilities:
     """The node's offers in all committees. `states` returns the committees' states."""
 
     def __init__(
         self,
         settings: Config,
-        executor: Executor,
+        executor: CapabilityExecutor,
         me: bytes,
         states: Callable[[], list[EconomyState]],
     ) -> None:
@@ -109,7 +109,7 @@ class Offers:
         """The current loans, by the capability's name."""
         self.changes = 0
         """Counts the changes to the offers, such as a loan that begins or a trial that ends."""
-        self.rerun_entries: dict[bytes, config.Capability] = {}
+        self.rerun_entries: dict[bytes, config.CapabilityConfig] = {}
         """The config entries of the capabilities that checkers rerun, by id."""
         self.is_withheld: Callable[[bytes], bool] = lambda _: False
         """Says whether a capability must not be offered, because its trial is pending or failed."""
@@ -124,7 +124,7 @@ class Offers:
         """The price to publish for each capability with a pricer."""
         self.owner_rates: dict[bytes, int] = {}
         """The owner's price per second for each capability with a learner, before any learning."""
-        self.on_demand: dict[bytes, config.Capability] = {}
+        self.on_demand: dict[bytes, config.CapabilityConfig] = {}
         """The entries that are offered only while buyers signal demand for them, by id."""
         self.is_closed = False
         self.suspension_reason = ""
@@ -141,7 +141,7 @@ class Offers:
         self.resources = read_resources(settings)
         self.buyers: dict[bytes, frozenset[bytes]] = {}
         """By capability, the only accounts that are served; without an entry all are."""
-        executor.admission = Admission(self.resources, self.serves, list_gpus())
+        executor.admission = RunAdmission(self.resources, self.serves, list_gpus())
         pairs = pair_judges(settings, list_capabilities)
         for item, (spec, judge) in zip(settings.capability, pairs, strict=True):
             self._judges[spec.id] = None if judge is None else judge.id
@@ -168,14 +168,14 @@ class Offers:
         """For each capability, the id of the capability that scores its results, or None."""
         return self._judges
 
-    def has_capacity(self, item: config.Capability) -> bool:
+    def has_capacity(self, item: config.CapabilityConfig) -> bool:
         """Whether the node's offer can hold `item`, within its limits on capabilities and
         buyers.
         """
         buyer_count = sum(map(len, self.buyers.values())) + len(parse_buyers(item.buyers) or ())
         return len(self._specs) < config.CAPABILITIES_MAX and buyer_count <= SERVED_MAX
 
-    def add(self, item: config.Capability) -> None:
+    def add(self, item: config.CapabilityConfig) -> None:
         """Offer a further capability, which has no judge, until the node stops. It is treated like
         an entry of config.toml.
         """
@@ -199,7 +199,7 @@ class Offers:
     def _is_switched_off(self, capability: bytes) -> bool:
         return self._are_functions_off and self.is_function(capability)
 
-    async def switch_functions(self, entries: Sequence[config.Capability]) -> None:
+    async def switch_functions(self, entries: Sequence[config.CapabilityConfig]) -> None:
         """Offer these config entries of `native` from now on, each to the buyers that it lists.
 
         If `entries` is empty, withdraw all versions of `native`.
@@ -310,7 +310,9 @@ class Offers:
     def is_running(self, loan: Loan) -> bool:
         return not (loan.is_withdrawn or loan.is_lost)
 
-    def lend(self, item: config.Capability, jobs: int, limits: Limits | None = None) -> Loan:
+    def lend(
+        self, item: config.CapabilityConfig, jobs: int, limits: CallLimits | None = None
+    ) -> Loan:
         """Offer the service `item` for LEASE_SECONDS; the program repeats the call to renew it.
 
         A loan of the same name is renewed, or replaced if its settings differ.
@@ -336,7 +338,7 @@ class Offers:
         self._start_loan(loan)
         return loan
 
-    def make_cost(self, item: config.Capability) -> Cost:
+    def make_cost(self, item: config.CapabilityConfig) -> Cost:
         return make_cost(self._agent_settings, item)
 
     def withdraw(self, loan: Loan) -> int:
@@ -435,11 +437,11 @@ class Offers:
             pricer.lifetime.cancel()
             del self.asks[loan.spec.id]
 
-    def _restrict_buyers(self, item: config.Capability, spec: CapabilitySpec) -> None:
+    def _restrict_buyers(self, item: config.CapabilityConfig, spec: CapabilitySpec) -> None:
         if (allowed_buyers := parse_buyers(item.buyers)) is not None:
             self.buyers[spec.id] = allowed_buyers
 
-    def _register(self, item: config.Capability, spec: CapabilitySpec) -> None:
+    def _register(self, item: config.CapabilityConfig, spec: CapabilitySpec) -> None:
         cost = make_cost(self._agent_settings, item)
         self._specs[spec.id] = spec
         self._costs[spec.id] = cost
@@ -452,7 +454,7 @@ class Offers:
         if strategy in STRATEGIES:
             self._strategies[spec.id] = STRATEGIES[strategy]
             return
-        source: Source = (
+        source: PriceSource = (
             ProgramSource(str(item.target))
             if strategy == BY_PROGRAM
             else StrategySource(strategy, spec.id, cost.margin_ppm)
@@ -484,7 +486,7 @@ def list_capabilities(settings: Config) -> list[CapabilitySpec]:
     return [make_spec(item) for item in settings.capability]
 
 
-def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
+def make_cost(agent: config.AgentConfig, item: config.CapabilityConfig) -> Cost:
     """A capability's prices: those of its own entry, with [agent] for the defaults."""
 
     def with_default(own: int | None, default: int) -> int:

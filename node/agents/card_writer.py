@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from crdt.facts import Offered, OfferedCapability
 from crdt.items import Card, Data
 from node.agents.specifications import SPECIFICATIONS, encode_specifications
@@ -21,7 +21,7 @@ from node.pbft.driver import read_clock_ms
 from node.place import NodeContext
 from protocols.agents.price_list import ASKS, PRICES, encode_prices
 from protocols.agents.strategies import Costs
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 CARD_DAYS = 30
 CARD_CHECK_MS = 10_000
@@ -68,7 +68,7 @@ class CardWriter:
         for committee in list(self._node.places):
             self._renew_if_due(committee)
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         """Check the card after each batch, and at once after an offer of this node.
 
         Checking only when a certificate (a quorum's signatures on the log) arrives is not enough: a
@@ -107,7 +107,7 @@ class CardWriter:
         sold = [spec for spec in self._list_specs() if spec.id in self._costs]
         self._publish(SPECIFICATIONS, encode_specifications(sold))
 
-    def _publish(self, entry_key: Place, wanted: bytes | None) -> None:
+    def _publish(self, entry_key: DataAddress, wanted: bytes | None) -> None:
         me = self._node.key.public
         logs = self._node.logs
         published = logs.directory.get_data(me, *entry_key)

@@ -20,7 +20,7 @@ CANDIDATES_MAX = 16
 """The number of a committee's newest checked tasks that are considered for a trial."""
 
 
-class Case(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class CheckedTask(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A checked task. Its seller was allowed `lease_ms`, and took `run_ms` to run it."""
 
     row: TaskRow
@@ -28,7 +28,7 @@ class Case(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
     run_ms: int
 
 
-async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Case]:
+async def list_cases(place: Place, account: bytes, capability: bytes) -> list[CheckedTask]:
     """The capability's checked tasks, newest first.
 
     A task for which `account` has a strike (a recorded wrong result) is listed first. A light node
@@ -40,7 +40,7 @@ async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Ca
         except Problem:
             continue
         struck = {strike.task for strike in place.chain.state.list_strikes(account)}
-        cases = (schema.decode(item, Case, size_max=PAYLOAD_BYTES_MAX) for item in items)
+        cases = (schema.decode(item, CheckedTask, size_max=PAYLOAD_BYTES_MAX) for item in items)
         return sorted(
             cases, key=lambda case: (case.row.task not in struck, -(case.row.ended_ms or 0))
         )
@@ -55,7 +55,7 @@ async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Ca
     return [case for row in rows if (case := await _make_case(place, row))]
 
 
-async def _make_case(place: Place, row: TaskRow) -> Case | None:
+async def _make_case(place: Place, row: TaskRow) -> CheckedTask | None:
     query = (place.node.ledger, place.id, row.task)
     openings = await read_task_facts(*query, TaskOpened)
     if not openings:
@@ -69,4 +69,4 @@ async def _make_case(place: Place, row: TaskRow) -> Case | None:
     if not awards or ended_ms is None:
         return None
     awarded_ms, _ = awards[0]
-    return Case(row, opened.terms.lease_ms, ended_ms - awarded_ms)
+    return CheckedTask(row, opened.terms.lease_ms, ended_ms - awarded_ms)

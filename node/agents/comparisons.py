@@ -21,7 +21,7 @@ from node.agents.work.closeness import find_difference
 from node.agents.work.patience import compute_left_s
 from node.network.replication.blobs import BlobUnavailable
 from node.place import Place
-from protocols.agents.spot import Finding, choose_item_to_prove
+from protocols.agents.spot import SpotFinding, choose_item_to_prove
 from protocols.ledger.checking.tolerance import list_dissents
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX
@@ -72,7 +72,7 @@ async def fetch_proven_output(
     return None
 
 
-class Comparer:
+class TaskComparer:
     """Compares the results of one task, for one duty (an action that this node owes).
 
     Its methods raise BlobUnavailable or StoreFull.
@@ -103,7 +103,7 @@ class Comparer:
         leaves: Sequence[bytes],
         claimed: Sequence[ItemResult],
         claimed_leaves: Sequence[bytes],
-    ) -> Finding:
+    ) -> SpotFinding:
         """Compare a checker's `own` results with the seller's, and return the checker's verdict.
 
         The verdict reveals one of the checker's results. If that result is not identical to the
@@ -111,7 +111,7 @@ class Comparer:
         """
         rerun_items = self._task.checking.list_run(self._task, salt)
         if not rerun_items:
-            return Finding()
+            return SpotFinding()
         unequal = [
             index
             for index, number in enumerate(rerun_items)
@@ -126,15 +126,15 @@ class Comparer:
         )
         index = choose_item_to_prove(self._task, salt, differing)
         if index not in unequal:
-            return Finding(tuple(differing), index)
+            return SpotFinding(tuple(differing), index)
         kind, output = own[index]
         if kind != OUTPUT:
-            return Finding(tuple(differing), index)
+            return SpotFinding(tuple(differing), index)
         await self._push_to_members(output)
         agreeing_checker = (
             await self._find_agreeing_checker(rerun_items[index], own[index]) if differing else None
         )
-        return Finding(tuple(differing), index, len(output), agreeing_checker)
+        return SpotFinding(tuple(differing), index, len(output), agreeing_checker)
 
     async def list_refused(self) -> tuple[bytes, ...]:
         """The checkers whose proven results are unavailable, or not close to the seller's."""

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import trio
 
 from node.agents.agent import Agent
-from node.agents.capabilities import Offers, is_involved
+from node.agents.capabilities import SoldCapabilities, is_involved
 from node.agents.commitments import count_commitments
 from node.logger.lines import about
 from node.place import Place
@@ -34,7 +34,7 @@ _POLL_SECONDS = 0.02
 _REVEAL_POLL_SECONDS = 0.1
 
 
-async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
+async def depart(offers: SoldCapabilities, agents: Sequence[tuple[Place, Agent]]) -> None:
     """Withdraw the node's offers, and wait until it owes no committee anything.
 
     The wait lasts at most DEPARTURE_SECONDS_MAX. With unrevealed commitments the limit is

@@ -1,7 +1,7 @@
 """A seller's and checker's side work: delivering results, judging, voting and heartbeats.
 
-The committee's state lists these actions as duties. `Finder` performs them, and collects the
-outcomes as `Findings` for the planner, which chooses the operations to submit. The findings are
+The committee's state lists these actions as duties. `FindingsWorker` performs them, and collects
+the outcomes as `Findings` for the planner, which chooses the operations to submit. The findings are
 members' storage receipts for delivered results, scores for judged results, answers in votes, and
 the heartbeats that are due.
 
@@ -21,8 +21,8 @@ import trio
 from identity.errors import InvalidSeal
 from identity.sealing import unseal
 from node.agents.contexts import make_context
-from node.agents.runs import Runs
-from node.agents.work.executor import Failed
+from node.agents.runs import ActiveRuns
+from node.agents.work.executor import FailedRun
 from node.agents.work.judging import run_judge
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
@@ -35,7 +35,7 @@ from node.services.deliveries import Deliveries
 from node.services.files import FileReplicator
 from protocols.agents.answering import list_answering
 from protocols.agents.due_work import list_judging
-from protocols.agents.findings import Failure, Findings, Outcomes, Output
+from protocols.agents.findings import Findings, HeldOutput, Outcomes, RunFailure
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody
 from protocols.ledger.operations.tasks import Heartbeat
@@ -89,7 +89,7 @@ def _warn_undelivered(task: bytes, reason: str) -> None:
     )
 
 
-class Finder:
+class FindingsWorker:
     """Performs one agent's duties to deliver, judge, vote and send heartbeats.
 
     `wake` is called when there are new findings. `is_paid_enough` selects the votes to take part
@@ -108,13 +108,13 @@ class Finder:
         self._judges = judges
         self._wake = wake
         self._is_paid_enough = is_paid_enough
-        self._answers: dict[tuple[bytes, int], bytes | Failure] = {}
-        self._scores: dict[tuple[bytes, int], int | Failure] = {}
+        self._answers: dict[tuple[bytes, int], bytes | RunFailure] = {}
+        self._scores: dict[tuple[bytes, int], int | RunFailure] = {}
         self._receipts: dict[tuple[bytes, int], tuple[bytes, ...]] = {}
         """Members' storage receipts, by task and epoch (the period between two membership changes).
         The receipt of a member that has left no longer counts.
         """
-        self._runs = Runs(place, tell_run, wake, JUDGING_MAX)
+        self._runs = ActiveRuns(place, tell_run, wake, JUDGING_MAX)
         self._delivering: dict[bytes, trio.CancelScope] = {}
         self._abandoned_deliveries: set[bytes] = set()
         self._heartbeats: dict[tuple[bytes, int], _HeartbeatSchedule] = {}
@@ -145,7 +145,7 @@ class Finder:
             outcome = outcomes.get(duty.task)
             if (
                 duty.kind == "deliver"
-                and isinstance(outcome, Output)
+                and isinstance(outcome, HeldOutput)
                 and (duty.task, epoch) not in self._receipts
                 and duty.task not in self._delivering
                 and duty.task not in self._abandoned_deliveries
@@ -231,7 +231,7 @@ class Finder:
         for id_ in self._delivering.keys() - (due - self._abandoned_deliveries):
             self._delivering[id_].cancel()
 
-    async def _deliver(self, task: bytes, outcome: Output, has_files: bool) -> None:
+    async def _deliver(self, task: bytes, outcome: HeldOutput, has_files: bool) -> None:
         place = self._place
         committee = place.committee
         others = [key for key in committee.members if key != place.node.key.public]
@@ -255,13 +255,13 @@ class Finder:
         finally:
             del self._delivering[task]
 
-    def _record_score(self, duty: Duty, score: int | Failure) -> None:
+    def _record_score(self, duty: Duty, score: int | RunFailure) -> None:
         self._scores[duty.task, duty.round] = score
 
-    def _record_answers(self, duty: Duty, answers: bytes | Failure) -> None:
+    def _record_answers(self, duty: Duty, answers: bytes | RunFailure) -> None:
         self._answers[duty.task, duty.round] = answers
 
-    async def _run_judge(self, duty: Duty) -> tuple[int | Failure, bool]:
+    async def _run_judge(self, duty: Duty) -> tuple[int | RunFailure, bool]:
         """Judge a result once. Returns the score or failure, and whether that is transient."""
         node = self._place.node
         me = node.key.public
@@ -277,7 +277,7 @@ class Finder:
                 error,
                 extra=about("judge_failed", task=duty.task),
             )
-            return Failure("blob"), True
+            return RunFailure("blob"), True
         try:
             key, input_data = node.seals.open_given(duty.key, input_data)
         except InvalidSeal as error:
@@ -290,7 +290,7 @@ class Finder:
         judge = self._judges.get(duty.capability)
         context = make_context(self._place, duty)
         score = await run_judge(node.executor, duty.capability, judge, input_data, output, context)
-        if isinstance(score, Failed):
+        if isinstance(score, FailedRun):
             logger.warning(
                 "the program that scores the result of task %s failed: %s: %s",
                 duty.task.hex()[:8],
@@ -298,15 +298,15 @@ class Finder:
                 score.detail,
                 extra=about("judge_failed", task=duty.task, reason=score.reason.value),
             )
-            return Failure(score.reason.value), score.is_passing
+            return RunFailure(score.reason.value), score.is_passing
         return score, False
 
-    async def _run_vote(self, duty: Duty) -> tuple[bytes | Failure, bool]:
+    async def _run_vote(self, duty: Duty) -> tuple[bytes | RunFailure, bool]:
         """Run a voting task once. Returns answers or a failure, and whether that is transient."""
         node = self._place.node
         task = self._place.chain.state.get_task(duty.task)
         if task is None or not task.terms.votes:
-            return Failure("too_late"), False
+            return RunFailure("too_late"), False
         members = [key for key in self._place.committee.members if key != node.key.public]
         try:
             input_data = await node.blobs.fetch(duty.input, duty.input_bytes, members)
@@ -314,16 +314,16 @@ class Finder:
             outcome = await node.executor.execute(
                 duty.capability, input_data, duty.task, 0, context
             )
-            if isinstance(outcome, Failed):
+            if isinstance(outcome, FailedRun):
                 _warn_vote_failed(duty, f"{outcome.reason}: {outcome.detail}")
-                return Failure(outcome.reason.value), outcome.is_passing
+                return RunFailure(outcome.reason.value), outcome.is_passing
             return read_output(task.terms.votes, outcome.output), False
         except InvalidAnswers as error:
             _warn_vote_failed(duty, str(error))
-            return Failure("invalid_answers"), False
+            return RunFailure("invalid_answers"), False
         except (BlobUnavailable, StoreFull) as error:
             _warn_vote_failed(duty, str(error))
-            return Failure("blob"), True
+            return RunFailure("blob"), True
 
 
 def _warn_vote_failed(duty: Duty, reason: str) -> None:
@@ -333,7 +333,7 @@ def _warn_vote_failed(duty: Duty, reason: str) -> None:
     )
 
 
-def refuse_unreadable(duty: Duty, error: InvalidSeal) -> Failure:
+def refuse_unreadable(duty: Duty, error: InvalidSeal) -> RunFailure:
     """Log that an encrypted input cannot be decrypted, and return the failure to report."""
     logger.warning(
         "task %s: its input cannot be read: %s",
@@ -341,4 +341,4 @@ def refuse_unreadable(duty: Duty, error: InvalidSeal) -> Failure:
         error,
         extra=about("input_unreadable", task=duty.task),
     )
-    return Failure(UNREADABLE)
+    return RunFailure(UNREADABLE)

@@ -18,12 +18,12 @@ from crdt.facts import (
     VerifiersDrawn,
     WorkCommitted,
 )
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.pbft.listeners import Woken
 from node.place import Place
 from protocols.bounded import put_newest
 from protocols.ledger.task_model import Task
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 REVISION_INTERVAL_MS = 10_000
 LIGHT_NODE_RAISE_INTERVAL_MS = 3_600_000
@@ -57,7 +57,7 @@ class PriceLearning(Woken):
     `earned` holds the totals of each capability since the node started.
     """
 
-    def __init__(self, place: Place, offers: Offers) -> None:
+    def __init__(self, place: Place, offers: SoldCapabilities) -> None:
         super().__init__()
         self._place = place
         self._offers = offers
@@ -67,7 +67,7 @@ class PriceLearning(Woken):
         """For each open task that this node runs or checks, the totals that its payment goes to."""
         self._revised_ms = 0
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if not (self._offers.costs or self._totals_by_task):
             return
         tasks = self._place.chain.state.books.tasks

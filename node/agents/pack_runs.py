@@ -19,10 +19,10 @@ from econode.formats.pack_format import (
     decode_results,
 )
 from node.agents.work.context import NO_TASK, RunContext
-from node.agents.work.executor import Executor, Failed, Reason, convert_failure
+from node.agents.work.executor import CapabilityExecutor, FailedRun, FailureReason, convert_failure
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobAbsent
-from protocols.agents.findings import Output
+from protocols.agents.findings import HeldOutput
 from protocols.agents.plan import Planner
 from protocols.ledger.duties import Duty
 from protocols.tasks.packs import encode_pack_output
@@ -32,8 +32,8 @@ NOT_A_PACK = "InvalidPack"
 
 
 async def run_pack(
-    executor: Executor, duty: Duty, data: bytes, context: RunContext = NO_TASK
-) -> tuple[bytes, Output] | Failed:
+    executor: CapabilityExecutor, duty: Duty, data: bytes, context: RunContext = NO_TASK
+) -> tuple[bytes, HeldOutput] | FailedRun:
     """Run all items; returns the result's bytes with their digest and Merkle root.
 
     Returns Failed if no item has a result.
@@ -41,11 +41,11 @@ async def run_pack(
     try:
         items = decode_items(data, duty.items)
     except InvalidPack as error:
-        return Failed(Reason.REFUSED, str(error), rejection=NOT_A_PACK)
+        return FailedRun(FailureReason.REFUSED, str(error), rejection=NOT_A_PACK)
     outcome = await executor.execute_items(
         duty.capability, items, duty.task, duty.lease_ms, context
     )
-    if isinstance(outcome, Failed):
+    if isinstance(outcome, FailedRun):
         return outcome
     results = outcome.results
     if duty.check_fee is None:  # without checkers, rejected inputs are not paid: leave them out
@@ -53,7 +53,9 @@ async def run_pack(
             (status, value) if status == OUTPUT else (LEFT_OUT, b"") for status, value in results
         ]
     if all(status == LEFT_OUT for status, _ in results):
-        too_large = Failed(Reason.OUTPUT, "the first item's result does not fit into a pack")
+        too_large = FailedRun(
+            FailureReason.OUTPUT, "the first item's result does not fit into a pack"
+        )
         if outcome.failure is None:
             return too_large
         return convert_failure(outcome.failure)
@@ -63,7 +65,7 @@ async def run_pack(
 
 async def find_committed_pack(
     store: AsyncBlobStore, planner: Planner, duty: Duty, blobs: Iterable[tuple[bytes, int]]
-) -> Output | None:
+) -> HeldOutput | None:
     """Find the pack result that this node committed to before a restart.
 
     `blobs` are the digests and sizes of the stored blobs to search.

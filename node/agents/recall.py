@@ -18,7 +18,7 @@ from identity.errors import InvalidBytes
 from node.agents.pack_runs import find_committed_pack
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobAbsent
-from protocols.agents.findings import Output, Rejection
+from protocols.agents.findings import HeldOutput, InputRejection
 from protocols.agents.plan import Planner
 from protocols.ledger.duties import Duty
 
@@ -28,7 +28,7 @@ _REJECTION_BYTES = 512
 
 async def find_committed_result(
     store: AsyncBlobStore, planner: Planner, duty: Duty, blobs: Sequence[tuple[bytes, int]]
-) -> Output | Rejection | None:
+) -> HeldOutput | InputRejection | None:
     """The result or rejection that matches the duty's commitment, or None.
 
     `blobs` are the digests and sizes of the stored blobs to search.
@@ -42,7 +42,7 @@ async def find_committed_result(
 
 async def _find_rejection(
     store: AsyncBlobStore, planner: Planner, duty: Duty, blobs: Sequence[tuple[bytes, int]]
-) -> Rejection | None:
+) -> InputRejection | None:
     """Find the stored rejection that the seller committed to.
 
     The commitment to a rejection is computed from its digest and a size of 0.
@@ -52,5 +52,5 @@ async def _find_rejection(
         with suppress(BlobAbsent, InvalidBytes):
             match cbor.decode(await store.get(output.digest), size_max=_REJECTION_BYTES):
                 case [_, str(code)]:
-                    return Rejection(code)
+                    return InputRejection(code)
     return None

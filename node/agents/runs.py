@@ -22,7 +22,7 @@ from node.agents.work.patience import (
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
 from node.place import Place
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from protocols.ledger.duties import Duty
 
 logger = logging.getLogger("econode.agent")
@@ -34,7 +34,7 @@ type Attempt[T] = Callable[[Duty], Awaitable[tuple[T, bool]]]
 """Runs a duty once; returns the outcome, and whether a failure is transient."""
 
 
-class Runs:
+class ActiveRuns:
     """Holds the runs under way, one for each task and round (attempt at the task).
 
     At most `count_max` run at once; further duties are left until a run ends. `wake` is called when
@@ -58,7 +58,7 @@ class Runs:
         nursery: trio.Nursery,
         duty: Duty,
         attempt: Attempt[T],
-        record_outcome: Callable[[Duty, T | Failure], None],
+        record_outcome: Callable[[Duty, T | RunFailure], None],
     ) -> bool:
         """Start a run for the duty; `record_outcome` gets its outcome.
 
@@ -82,7 +82,7 @@ class Runs:
         scope: trio.CancelScope,
         duty: Duty,
         attempt: Attempt[T],
-        record_outcome: Callable[[Duty, T | Failure], None],
+        record_outcome: Callable[[Duty, T | RunFailure], None],
     ) -> None:
         try:
             with scope:
@@ -94,7 +94,10 @@ class Runs:
         self._wake()
 
     async def _run_with_retries[T](
-        self, duty: Duty, attempt: Attempt[T], record_outcome: Callable[[Duty, T | Failure], None]
+        self,
+        duty: Duty,
+        attempt: Attempt[T],
+        record_outcome: Callable[[Duty, T | RunFailure], None],
     ) -> None:
         """Run the duty, retrying transient failures, and keep its result or a failure.
 
@@ -115,7 +118,7 @@ class Runs:
             """
             outcome, is_transient = await attempt(duty)
             return outcome, is_transient or (
-                not may_report_failure(duty) and isinstance(outcome, Failure)
+                not may_report_failure(duty) and isinstance(outcome, RunFailure)
             )
 
         report = partial(self._report_run, self._place, duty)
@@ -130,4 +133,4 @@ class Runs:
             duty.task.hex()[:8],
             extra=about("capability_failed", task=duty.task, reason=OUT_OF_TIME),
         )
-        record_outcome(duty, Failure(OUT_OF_TIME))
+        record_outcome(duty, RunFailure(OUT_OF_TIME))

@@ -16,7 +16,7 @@ from crdt.items import Data
 from econode.agents.offering import SAMPLE
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.work.context import RunContext
 from node.agents.work.executor import Completed, ExecutorClosed
 from node.home.capability import make_spec
@@ -25,7 +25,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.text.differences import format_digest
-from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_samples
+from protocols.agents.samples import SAMPLES, SampleDigests, decode_samples, encode_samples
 from protocols.ledger.checking import WAYS
 
 logger = logging.getLogger("econode.agent")
@@ -46,7 +46,7 @@ class Samples:
     setting it is run on the default input, once another seller offers it too.
     """
 
-    def __init__(self, node: NodeContext, offers: Offers) -> None:
+    def __init__(self, node: NodeContext, offers: SoldCapabilities) -> None:
         self._node = node
         self._offers = offers
         entries = node.config.capability if node.config.agent.enabled else ()
@@ -56,7 +56,7 @@ class Samples:
             if WAYS[(spec := make_spec(item)).verification].reruns
         }
         self._running: set[bytes] = set()
-        self._config_samples: dict[bytes, Sample] = {}
+        self._config_samples: dict[bytes, SampleDigests] = {}
         self.warnings: dict[bytes, str] = {}
         """The current warning for each capability."""
 
@@ -92,10 +92,10 @@ class Samples:
             outcome = await self._node.executor.execute(capability, data, context=context)
             if isinstance(outcome, Completed):
                 digests = (hashlib.sha256(blob).digest() for blob in (data, outcome.output))
-                self._config_samples[capability] = Sample(capability, *digests)
+                self._config_samples[capability] = SampleDigests(capability, *digests)
         del self._pending_inputs[capability]
 
-    def _publish(self, own: dict[bytes, Sample]) -> None:
+    def _publish(self, own: dict[bytes, SampleDigests]) -> None:
         me = self._node.key.public
         logs = self._node.logs
         published = logs.directory.get_data(me, *SAMPLES)
@@ -104,7 +104,7 @@ class Samples:
         if not is_current and logs.directory.has_room(me, SAMPLES, len(wanted or b"")):
             logs.append([Data(*SAMPLES, wanted)])
 
-    def _compare(self, own: dict[bytes, Sample]) -> None:
+    def _compare(self, own: dict[bytes, SampleDigests]) -> None:
         before = self.warnings
         self.warnings = {
             id_: text for id_, sample in own.items() if (text := self._make_warning(sample))
@@ -112,7 +112,7 @@ class Samples:
         for id_ in self.warnings.keys() - before.keys():
             logger.warning("%s", self.warnings[id_], extra=about("sample_differs", capability=id_))
 
-    def _make_warning(self, own: Sample) -> str | None:
+    def _make_warning(self, own: SampleDigests) -> str | None:
         """A warning, unless this node's output agrees with most sellers that tried that input.
 
         This node's own output counts towards the majority, so a single dishonest seller cannot
@@ -135,7 +135,7 @@ class Samples:
         )
 
 
-def read_other_samples(node: NodeContext, capability: bytes) -> dict[bytes, Sample]:
+def read_other_samples(node: NodeContext, capability: bytes) -> dict[bytes, SampleDigests]:
     """The samples of the other sellers that offer the capability now."""
     samples = {}
     for seller in list_other_sellers(node, capability):
@@ -155,7 +155,7 @@ def list_other_sellers(node: NodeContext, capability: bytes) -> set[bytes]:
 
 
 @lru_cache(LISTS_CACHED_MAX)
-def _decode(data: bytes) -> dict[bytes, Sample]:
+def _decode(data: bytes) -> dict[bytes, SampleDigests]:
     try:
         return decode_samples(data)
     except InvalidBytes:  # ignore another seller's malformed data

@@ -10,12 +10,12 @@ from functools import lru_cache
 
 import msgspec
 
-from crdt.directory import Directory, Place
+from crdt.directory import DataAddress, Directory
 from crdt.facts import OfferedCapability
 from crdt.items import VALUE_BYTES_MAX
 from node.home.capability import CapabilitySpec, compute_id
 
-SPECIFICATIONS = Place("econode", "specifications")
+SPECIFICATIONS = DataAddress("econode", "specifications")
 """The namespace and key under which a seller publishes its texts. The value is a JSON object that
 maps each capability's id, in hex, to its text.
 """

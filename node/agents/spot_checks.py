@@ -29,19 +29,19 @@ from econode.formats.pack_format import (
 )
 from identity.errors import InvalidSeal
 from identity.sealing import seal_result
-from node.agents.comparisons import Comparer
+from node.agents.comparisons import TaskComparer
 from node.agents.contexts import make_context
 from node.agents.findings import refuse_unreadable
-from node.agents.runs import Runs
-from node.agents.work.executor import Failed
+from node.agents.runs import ActiveRuns
+from node.agents.work.executor import FailedRun
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
 from node.network.replication.blob_store import StoreFull
 from node.network.replication.blobs import BlobUnavailable
 from node.place import Place
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from protocols.agents.plan import Planner
-from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, make_run_key
+from protocols.agents.spot import RunName, SpotFinding, SpotSample, find_form_leaf, make_run_key
 from protocols.ledger.duties import Duty
 from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.spot import make_claimed_leaf
@@ -60,14 +60,14 @@ class SpotChecker:
     def __init__(
         self, place: Place, planner: Planner, wake: Callable[[], None], report_run: TellRun
     ) -> None:
-        self.samples: dict[RunName, Sample | Failure] = {}
+        self.samples: dict[RunName, SpotSample | RunFailure] = {}
         self._results: dict[RunName, list[ItemResult]] = {}
         """The results of samples with a tolerance, kept until they are compared."""
         self._place = place
         self.planner = planner
-        self._runs = Runs(place, report_run, wake, SAMPLES_MAX)
+        self._runs = ActiveRuns(place, report_run, wake, SAMPLES_MAX)
 
-    def start(self, nursery: trio.Nursery, stop_failure: Failure | None = None) -> None:
+    def start(self, nursery: trio.Nursery, stop_failure: RunFailure | None = None) -> None:
         """Start the runs that the duties ask for, and forget finished tasks.
 
         A stopping node reports `stop_failure` for each sample that it has not committed to.
@@ -85,7 +85,7 @@ class SpotChecker:
         self._results = {
             name: results
             for name, results in self._results.items()
-            if isinstance(sample := self.samples.get(name), Sample) and sample.claimed is None
+            if isinstance(sample := self.samples.get(name), SpotSample) and sample.claimed is None
         }
         duties = list(filter(self._is_unfinished, state.duties(self.planner.me)))
         self._runs.cancel_unneeded(duties)
@@ -112,13 +112,15 @@ class SpotChecker:
         if sample is None:
             return duty.kind != "sample" or not self.planner.find_refusal(state, duty)
         return (
-            isinstance(sample, Sample) and sample.claimed is None and _needs_full_output(task, duty)
+            isinstance(sample, SpotSample)
+            and sample.claimed is None
+            and _needs_full_output(task, duty)
         )
 
-    def _record_sample(self, name: RunName, duty: Duty, sample: Sample | Failure) -> None:
+    def _record_sample(self, name: RunName, duty: Duty, sample: SpotSample | RunFailure) -> None:
         self.samples[name] = sample
 
-    async def _check(self, task: Task, duty: Duty) -> tuple[Sample | Failure, bool]:
+    async def _check(self, task: Task, duty: Duty) -> tuple[SpotSample | RunFailure, bool]:
         """Run the duty's sample. Returns it or a failure, and whether that is transient."""
         indices = self.planner.list_sampled(self._place.chain.state, duty)
         earlier = self.samples.get(make_run_key(task))
@@ -126,42 +128,42 @@ class SpotChecker:
         checks_whole_output = task.items in indices
         reads_output = checks_whole_output or _needs_full_output(task, duty)
         if not indices and not reads_output:
-            return Sample(()), False
+            return SpotSample(()), False
         try:
             items = await self._fetch_items(duty)
             claimed = await self._fetch_output_leaves(duty, items) if reads_output else None
         except (BlobUnavailable, StoreFull) as error:
             _warn(duty, str(error))
-            return Failure("blob"), True
-        if isinstance(earlier, Sample):
-            return Sample(earlier.leaves, claimed), False
+            return RunFailure("blob"), True
+        if isinstance(earlier, SpotSample):
+            return SpotSample(earlier.leaves, claimed), False
         whole_output_leaves = [find_form_leaf(task, claimed or ())] if checks_whole_output else []
         chosen = [items[index] if items else b"" for index in indices if index < task.items]
         if items and chosen:
             results, run_us = await self._run(duty, chosen)
         else:
             results, run_us = _empty_results(chosen)
-        if isinstance(results, Failed):
+        if isinstance(results, FailedRun):
             if duty.kind != "accept":
                 _warn(duty, f"{results.reason}: {results.detail}")
-                return Failure(results.reason.value), results.is_passing
+                return RunFailure(results.reason.value), results.is_passing
             results = [_NO_RESULT] * len(chosen)  # the buyer may be unable to run it
         leaves = await trio.to_thread.run_sync(list_leaves, chosen, results)
-        return Sample((*leaves, *whole_output_leaves), claimed, run_us=run_us), False
+        return SpotSample((*leaves, *whole_output_leaves), claimed, run_us=run_us), False
 
     async def _check_within_tolerance(
         self, task: Task, duty: Duty
-    ) -> tuple[Sample | Failure, bool]:
+    ) -> tuple[SpotSample | RunFailure, bool]:
         """Like `_check`, for a task whose results need only agree within a tolerance.
 
         The first call runs the sample. A second call compares it, once the seller has delivered.
         """
         name = make_run_key(task)
-        comparer = Comparer(self._place, task, duty)
+        comparer = TaskComparer(self._place, task, duty)
         try:
             if duty.kind == "accept":
-                return Sample((), refused=await comparer.list_refused()), False
-            if isinstance(earlier := self.samples.get(name), Sample):
+                return SpotSample((), refused=await comparer.list_refused()), False
+            if isinstance(earlier := self.samples.get(name), SpotSample):
                 return await self._compare(task, duty, earlier, self._results[name]), False
             indices = task.checking.list_run(task, self.planner.derive_spot_salt(task))
             items = await self._fetch_items(duty) if indices else []
@@ -171,33 +173,33 @@ class SpotChecker:
             return refuse_unreadable(duty, error), False
         except (BlobUnavailable, StoreFull) as error:
             _warn(duty, str(error))
-            return Failure("blob"), True
-        if isinstance(results, Failed):
+            return RunFailure("blob"), True
+        if isinstance(results, FailedRun):
             _warn(duty, f"{results.reason}: {results.detail}")
-            return Failure(results.reason.value), results.is_passing
+            return RunFailure(results.reason.value), results.is_passing
         leaves = await trio.to_thread.run_sync(list_leaves, chosen, results)
         self._results[name] = results
-        return Sample(tuple(leaves), run_us=run_us), False
+        return SpotSample(tuple(leaves), run_us=run_us), False
 
     async def _compare(
-        self, task: Task, duty: Duty, earlier: Sample, own: Sequence[ItemResult]
-    ) -> Sample:
+        self, task: Task, duty: Duty, earlier: SpotSample, own: Sequence[ItemResult]
+    ) -> SpotSample:
         """Compare the sample `earlier` with the seller's results, and return it with the seller's
         leaves and a verdict added. Raises BlobUnavailable or StoreFull.
         """
         leaves = [make_claimed_leaf(task)]
-        comparer = Comparer(self._place, task, duty)
+        comparer = TaskComparer(self._place, task, duty)
         if duty.items == 1 and earlier.leaves in ((), tuple(leaves)):
-            return Sample(earlier.leaves, leaves, Finding())
+            return SpotSample(earlier.leaves, leaves, SpotFinding())
         claimed = await comparer.fetch_claimed()
         if duty.items > 1:
             items = await self._fetch_items(duty) if claimed else []
             leaves = await trio.to_thread.run_sync(list_leaves, items, claimed) if items else []
         if not leaves:  # malformed output: revealing the sample will dispute it
-            return Sample(earlier.leaves, leaves)
+            return SpotSample(earlier.leaves, leaves)
         salt = self.planner.derive_spot_salt(task)
         finding = await comparer.judge(salt, own, earlier.leaves, claimed, leaves)
-        return Sample(earlier.leaves, leaves, finding)
+        return SpotSample(earlier.leaves, leaves, finding)
 
     async def _fetch_items(self, duty: Duty) -> list[bytes]:
         """The task's inputs; none if it is no valid pack. Raises BlobUnavailable or StoreFull."""
@@ -225,18 +227,20 @@ class SpotChecker:
             return await trio.to_thread.run_sync(list_leaves, items, results)
         return []
 
-    async def _run(self, duty: Duty, items: list[bytes]) -> tuple[list[ItemResult] | Failed, int]:
+    async def _run(
+        self, duty: Duty, items: list[bytes]
+    ) -> tuple[list[ItemResult] | FailedRun, int]:
         """The items' results, and their run time in microseconds if that is known."""
         executor = self._place.node.executor
         run_args = (duty.task, duty.lease_ms, make_context(self._place, duty))
         if duty.items > 1:
             pack_outcome = await executor.execute_items(duty.capability, items, *run_args)
-            if isinstance(pack_outcome, Failed):
+            if isinstance(pack_outcome, FailedRun):
                 return (pack_outcome, 0)
             return (pack_outcome.results, pack_outcome.run_us)
         key, data = self._place.node.seals.open_given(duty.key, items[0])
         outcome = await executor.execute(duty.capability, data, *run_args)
-        if not isinstance(outcome, Failed):
+        if not isinstance(outcome, FailedRun):
             output = seal_result(key, items[0], outcome.output) if key else outcome.output
             return [(OUTPUT, output)], outcome.run_us
         if outcome.rejection is None:
@@ -244,7 +248,7 @@ class SpotChecker:
         return [(REJECTED, outcome.rejection.encode())], 0
 
 
-def _empty_results(items: Sequence[bytes]) -> tuple[list[ItemResult] | Failed, int]:
+def _empty_results(items: Sequence[bytes]) -> tuple[list[ItemResult] | FailedRun, int]:
     """An empty result for each item that is not run, and a run time of 0."""
     return [_NO_RESULT] * len(items), 0
 

@@ -1,8 +1,8 @@
 """Reads who sells a capability in a committee, and at what prices, for this node as a buyer.
 
-A capability is a type of task, and its `Supply` is its sellers with their prices. An award is the
-outcome of an earlier task's auction. A quote is the budget and terms that the node derives from the
-supply for a new task.
+A capability is a type of task, and its `SellerSupply` is its sellers with their prices. An award is
+the outcome of an earlier task's auction. A quote is the budget and terms that the node derives from
+the supply for a new task.
 """
 
 from dataclasses import replace
@@ -22,10 +22,10 @@ from protocols.ledger.checking import WAYS
 from protocols.ledger.eligibility import list_eligible, select_able
 from protocols.ledger.state import EconomyState
 from protocols.tasks.quotes import (
-    Quote,
+    QuotedSeller,
     RequestedTerms,
-    Seller,
-    Supply,
+    SellerSupply,
+    TaskQuote,
     TooExpensive,
     check_ceiling,
     make_affordable_quote,
@@ -47,7 +47,7 @@ async def gather_supply(
     *,
     only_to_quote: bool = False,
     deadline: float | None = None,
-) -> Supply:
+) -> SellerSupply:
     """The capability's sellers and recent prices.
 
     Waits a moment, or until `deadline`, if too few sellers' prices are known and more are on their
@@ -69,7 +69,7 @@ async def gather_supply(
     if only_to_quote and supply.is_priced():
         return supply
     recent = await place.node.ledger.read_prices(place.id, capability, RECENT_MAX)
-    return Supply(supply.sellers, recent, supply.is_fuelled)
+    return SellerSupply(supply.sellers, recent, supply.is_fuelled)
 
 
 def read_supply(
@@ -79,7 +79,7 @@ def read_supply(
     capability: bytes,
     verification: Verification,
     terms: TaskTerms | None = None,
-) -> Supply:
+) -> SellerSupply:
     """The sellers for a task with these `terms`, without recent awards.
 
     Sellers whom the committee has paused are listed only if there are no others.
@@ -94,12 +94,12 @@ def read_supply(
     fuelled_count = sum(name in RATES for name in names)
     is_fuelled = fuelled_count > len(names) / 2
     sellers = [read_seller(state, directory, key, capability) for key in active]
-    return Supply(sellers, (), is_fuelled)
+    return SellerSupply(sellers, (), is_fuelled)
 
 
 def quote_task(
-    place: Place, supply: Supply, wanted: RequestedTerms, *, is_own: bool = True
-) -> Quote:
+    place: Place, supply: SellerSupply, wanted: RequestedTerms, *, is_own: bool = True
+) -> TaskQuote:
     """Complete the terms and budget of a task. Raises Problem (too-dear).
 
     `is_own` says that this account's credits in this committee pay for the task.
@@ -114,11 +114,13 @@ def quote_task(
     return quote
 
 
-def read_seller(state: EconomyState, directory: Directory, key: bytes, capability: bytes) -> Seller:
+def read_seller(
+    state: EconomyState, directory: Directory, key: bytes, capability: bytes
+) -> QuotedSeller:
     """The seller `key` of a capability, with the prices that it has published."""
     asks = directory.get_data(key, *ASKS)
     if asks is not None and (ask := _decode(asks.value).get(capability)):
-        return Seller(key, state.committee.is_member(key), ask, is_moving=True)
+        return QuotedSeller(key, state.committee.is_member(key), ask, is_moving=True)
     price_list = directory.get_data(key, *PRICES)
     card = directory.get_card(key)
     cost = None if price_list is None else _decode(price_list.value).get(capability)
@@ -131,10 +133,10 @@ def read_seller(state: EconomyState, directory: Directory, key: bytes, capabilit
             cost = replace(cost, second_price=rate)
     is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
     hint = max(card.price_hint, 1) if card is not None and is_on_card else 0
-    return Seller(key, state.committee.is_member(key), cost, hint)
+    return QuotedSeller(key, state.committee.is_member(key), cost, hint)
 
 
-def is_held_to_price(state: EconomyState, seller: Seller, capability: bytes) -> bool:
+def is_held_to_price(state: EconomyState, seller: QuotedSeller, capability: bytes) -> bool:
     """Whether the committee refuses bids above the seller's price list. It knows only the quote in
     the ledger, and a seller may gossip another."""
     if seller.cost is None or seller.is_moving:

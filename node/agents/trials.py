@@ -25,18 +25,18 @@ from econode.formats.pack_format import (
     encode_results,
 )
 from identity.sealing import is_sealed
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.cases import list_cases
 from node.agents.samples import list_other_sellers, read_other_samples
 from node.agents.work.context import RunContext
-from node.agents.work.executor import Completed, ExecutorClosed, Failed
-from node.home.config import Capability
+from node.agents.work.executor import Completed, ExecutorClosed, FailedRun
+from node.home.config import CapabilityConfig
 from node.logger.lines import about
 from node.network.replication.blob_store import StoreFull
 from node.network.replication.blobs import BlobUnavailable
 from node.place import NodeContext, Place
 from node.text.differences import format_differing_excerpts, format_digest
-from protocols.agents.samples import Sample
+from protocols.agents.samples import SampleDigests
 
 logger = logging.getLogger("econode.agent")
 
@@ -69,11 +69,11 @@ class _Case:
 class Trials:
     """Runs and remembers the trials of all `exact` capabilities of a node."""
 
-    def __init__(self, node: NodeContext, offers: Offers) -> None:
+    def __init__(self, node: NodeContext, offers: SoldCapabilities) -> None:
         self._node = node
         self._offers = offers
-        self._started: dict[bytes, Capability] = {}
-        self._verdicts: dict[bytes, tuple[Capability, str]] = {}
+        self._started: dict[bytes, CapabilityConfig] = {}
+        self._verdicts: dict[bytes, tuple[CapabilityConfig, str]] = {}
         """By capability id: the config entry that was tried, and how its result differed; "" if no
         result did.
         """
@@ -127,7 +127,7 @@ class Trials:
                         nursery.start_soon(self._decide, id_, item)
                 await self._news.wait()
 
-    async def _decide(self, capability: bytes, item: Capability) -> None:
+    async def _decide(self, capability: bytes, item: CapabilityConfig) -> None:
         while self._node.main.seat.catch_up.is_behind():
             await trio.sleep(_POLL_SECONDS)
         with suppress(ExecutorClosed):
@@ -184,13 +184,13 @@ class Trials:
         counts = Counter(samples[seller] for seller in witnesses & samples.keys())
         for sample, count in counts.most_common():
             own = await self._run_sample(sample) if count > 1 else None
-            if own is not None and count > 1 + counts[Sample(capability, sample.input, own)]:
+            if own is not None and count > 1 + counts[SampleDigests(capability, sample.input, own)]:
                 ours = format_digest(own) if own else "no result"
                 difference = f"{ours}, and {count} other sellers get {format_digest(sample.output)}"
                 return self._explain(capability, f"for their sample it gives {difference}")
         return ""
 
-    async def _run_sample(self, sample: Sample) -> bytes | None:
+    async def _run_sample(self, sample: SampleDigests) -> bytes | None:
         """The digest of this node's result for another seller's sample; empty if it rejects that.
 
         None if this node lacks the sample's input, of which sellers publish only the digest.
@@ -263,7 +263,7 @@ class Trials:
             return None
         run_args = (row.task, case.lease_ms, RunContext(row.requester))
         outcome = await node.executor.execute_items(row.capability, items, *run_args)
-        if isinstance(outcome, Failed):
+        if isinstance(outcome, FailedRun):
             return None
         merged = []
         for own_result, accepted_result in zip(outcome.results, theirs, strict=True):

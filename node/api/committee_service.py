@@ -17,21 +17,21 @@ from node.committee_services import CommitteeServices
 from node.feature import load_features
 from node.ledger.crossings.funding import Funder
 from node.ledger.crossings.service import CrossingService, list_borders
-from node.ledger.light.following import Following
+from node.ledger.light.following import LightFollowing
 from node.machine.clock import read_timer_ms
 from node.machine.memory import read_rss_bytes
 from node.membership.machines.handover import hand_over
-from node.membership.seats.application import Application
+from node.membership.seats.application import SeatApplication
 from node.membership.seats.book import SeatBook
 from node.membership.seats.steward import Steward
 from node.membership.seats.views import describe_reliance, list_applicants
 from node.models.service import ModelService
 from node.monitoring.alarms import list_alarms, list_warnings
-from node.monitoring.partners.service import Partners
+from node.monitoring.partners.service import PartnerService
 from node.network.router.keeper import PortKeeper
 from node.network.router.outside import OutsideWatch
 from node.pages import cut_page
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import Place
 from node.problem import Problem
 from node.schemas import credits as credit_schemas
@@ -50,7 +50,7 @@ from node.services.trading import describe_trading
 from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from node.services.votes import VoteService
-from node.sharing.service import Sharing
+from node.sharing.service import SharingService
 from node.tasks.items import split_id
 from node.tasks.service import TaskService
 from node.version import get_version
@@ -164,8 +164,8 @@ class CommitteeService(TaskService):
             outside=node.services[OutsideWatch].describe(),
             prepaid=node.services[Outlook].describe() if place is node.main else None,
             models=node.services[ModelService].list_names(),
-            sharing=node.services[Sharing].describe(),
-            partners=node.services[Partners].describe() if place is node.main else None,
+            sharing=node.services[SharingService].describe(),
+            partners=node.services[PartnerService].describe() if place is node.main else None,
         )
 
     def _describe_trade(self) -> OwnTrade:
@@ -231,7 +231,7 @@ class CommitteeService(TaskService):
             next=next_cursor,
         )
 
-    async def _fetch_stake_from_members(self, light: Following, account: str | None) -> Stake:
+    async def _fetch_stake_from_members(self, light: LightFollowing, account: str | None) -> Stake:
         me = self._node.key.public
         key = me if account is None else parse_peer_id(account)
         books = self._place.chain.state.books
@@ -331,7 +331,7 @@ class CommitteeService(TaskService):
         Problems: `already-member`, `banned`, `bond-too-small`, `committee-full`, `epoch-full`,
         `insufficient-credits`, `seat-awaited`, `seat-refused`.
         """
-        return await self.services[Application].join(self._place, bond)
+        return await self.services[SeatApplication].join(self._place, bond)
 
     async def leave_committee(self) -> Executed:
         """End this node's membership of the committee.
@@ -341,7 +341,7 @@ class CommitteeService(TaskService):
         """
         place = self._place
         me = self._node.key.public
-        is_withdrawn = self.services[Application].withdraw(place)
+        is_withdrawn = self.services[SeatApplication].withdraw(place)
         if me in place.chain.state.books.seating.applicants:
             ordered = await order(place, LeaveCommittee())
             if any(
@@ -494,7 +494,7 @@ class CommitteeService(TaskService):
             )
 
 
-def _describe_payment(ordered: Ordered, transfer: Transfer) -> Executed:
+def _describe_payment(ordered: SubmittedOperation, transfer: Transfer) -> Executed:
     request = ordered.request
     # An earlier release combined transfers into one `pay_all` operation. A request that is repeated
     # under its idempotency key may still find such an operation.

@@ -94,7 +94,7 @@ class _Route:
         return sorted(statuses)
 
 
-class Contract:
+class ApiContract:
     """Adds routes to `app`, and describes them in its OpenAPI document."""
 
     def __init__(self, app: FastAPI) -> None:

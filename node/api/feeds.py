@@ -18,7 +18,7 @@ from node.api.event_stream import ReadEvents, parse_position
 from node.api.node_service import NodeService
 from node.network.data.service import DataService
 from node.schemas.connections import Peer
-from node.schemas.events import LedgerTopic, Start, list_events
+from node.schemas.events import LedgerTopic, StreamStart, list_events
 from node.schemas.views import ViewsUpdate
 from node.services.views import ViewsService
 
@@ -32,7 +32,7 @@ PEERS_EVERY_S = 1.0
 """How often the peer connections are compared with the state last sent to the client."""
 
 
-def parse_event_id(text: str) -> Start | None:
+def parse_event_id(text: str) -> StreamStart | None:
     """The point in the log just after the event with this id; None if the id is invalid.
 
     A log entry's id is `position`. The id of a fact (one change within an entry) is
@@ -44,12 +44,12 @@ def parse_event_id(text: str) -> Start | None:
     has_trailing_dot = bool(dot) and not tail
     if position is None or item is None or has_trailing_dot:
         return None
-    return Start(position, item + 1) if dot else Start(position + 1)
+    return StreamStart(position, item + 1) if dot else StreamStart(position + 1)
 
 
 @contextmanager
 def feed_topics(
-    service: NodeService, node: CommitteeService, topics: frozenset[Topic], start: Start
+    service: NodeService, node: CommitteeService, topics: frozenset[Topic], start: StreamStart
 ) -> Iterator[ReadEvents]:
     """Yield a reader of the events of all `topics`. Events from the log come in the log's order."""
     with ExitStack() as stack:
@@ -86,7 +86,9 @@ async def _read_first(sources: Sequence[ReadEvents]) -> bytes:
 class LedgerSource:
     """Reads the log's entries, and its events about tasks and auctions, from `start` on."""
 
-    def __init__(self, node: CommitteeService, topics: frozenset[Topic], start: Start) -> None:
+    def __init__(
+        self, node: CommitteeService, topics: frozenset[Topic], start: StreamStart
+    ) -> None:
         self._committee = node
         self._topics = topics
         self._start = start
@@ -101,7 +103,7 @@ class LedgerSource:
                     _make_event(event.name, event.document, event.id)
                     for event in list_events(entry, self._topics, self._start)
                 ]
-            self._start = Start(page.next)
+            self._start = StreamStart(page.next)
         return b"".join(events)
 
 

@@ -14,7 +14,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from econode.client.address import AGENT_MARK
 from node.api.handlers.dashboard import is_file
 from node.api.handlers.mcp import PATH as MCP_PATH
-from node.api.rights import Gate
+from node.api.rights import RightsGate
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.grants.records import Grant
@@ -45,7 +45,7 @@ _LOCAL_HOSTS = frozenset({"127.0.0.1", "::1", "localhost"})
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class TokenLimits:
     """The request limits of one token.
 
     `in_flight` counts event streams too, which also have a limit of their own. After a pause,
@@ -91,7 +91,7 @@ class Lane:
     Each token has its own lane, so that no program can lock out other programs or the owner.
     """
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: TokenLimits) -> None:
         self._limits = limits
         self._rate_limit = RateLimit(limits.requests_per_s, limits.burst)
         self.in_flight = 0
@@ -118,13 +118,13 @@ class Lane:
         raise Problem("too-many-requests", detail, remedy=remedy, status=429)
 
 
-class Tokens:
+class TokenAuthenticator:
     """Authenticates requests by the owner's token, or by one of the further tokens in `book`.
 
     `gate` decides which routes those further tokens may use.
     """
 
-    def __init__(self, owner: str, book: GrantBook, gate: Gate) -> None:
+    def __init__(self, owner: str, book: GrantBook, gate: RightsGate) -> None:
         self._owner = owner.encode()
         self.book = book
         self._gate = gate
@@ -187,10 +187,10 @@ class Guard:
     def __init__(
         self,
         app: ASGIApp,
-        tokens: Tokens,
+        tokens: TokenAuthenticator,
         body_bytes_max: Callable[[str, str], int],
         hosts: Hosts,
-        limits: Limits,
+        limits: TokenLimits,
     ) -> None:
         self._app = app
         self._hosts = hosts

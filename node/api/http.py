@@ -16,7 +16,7 @@ REST_S_MAX = 1.0
 """Limits on draining a body that no handler read, such as that of a request without a token."""
 
 
-class Body:
+class BodyTracker:
     """Tracks whether a request's body has been read to its end.
 
     Otherwise the server closes the connection without notice, and the client's next request would
@@ -87,7 +87,7 @@ class HttpRules:
             return
         is_head = scope["method"] == "HEAD"
         ending = _Ending(receive, send)
-        body = Body(scope, ending.receive)
+        body = BodyTracker(scope, ending.receive)
 
         async def send_head(message: Message) -> None:
             """Send the GET response without its body.

@@ -27,7 +27,7 @@ from node.routes.route import Replay
 from node.routes.table import find_route
 from node.schemas.answer import CHANGES, KEY_HEADER, TEMPORARY
 from node.schemas.kept import BEGUN, NOTHING_BEGUN, KeptAnswer, make_already_done_response
-from node.services.once import ASKED, Asked, Begun, explain_unknown
+from node.services.once import ASKED, Begun, RequestTracker, explain_unknown
 from protocols.bounded import put_newest
 
 KEY_CHARS_MAX = 128
@@ -139,7 +139,9 @@ class Idempotent:
         begun = None if earlier is None else _read_progress(earlier)
         if earlier is None:  # if a crash loses this record, the repeat starts afresh anyway
             await self._store.queue(key, make_record(media=NOTHING_BEGUN))
-        attempt = Asked(begun, partial(_record_progress, self._store, key, make_record), key)
+        attempt = RequestTracker(
+            begun, partial(_record_progress, self._store, key, make_record), key
+        )
         token = ASKED.set(None if replay == "resumed" else attempt)
         try:
             await self._app(scope, exchange.receive, exchange.send)

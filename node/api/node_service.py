@@ -24,7 +24,7 @@ from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import list_outdated
 from node.network.data.service import DataService
 from node.network.replication.blob_store import BlobError, StoreFull
-from node.node import Node
+from node.node import RunningNode
 from node.opener import PLACES_MAX
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
@@ -51,7 +51,7 @@ class NodeService:
     they say otherwise. Cancelling them does not undo a request that was already sent.
     """
 
-    def __init__(self, node: Node, stop: trio.Event) -> None:
+    def __init__(self, node: RunningNode, stop: trio.Event) -> None:
         self._node = node
         self._stop = stop
         self.services = node.services

@@ -30,7 +30,7 @@ def _may_use(may: May, path: str, right: Right) -> bool:
     return includes(may, right) or (lists_models and includes(may, "models"))
 
 
-class Gate:
+class RightsGate:
     """Finds the route of a request among `routes`, and checks the token's right to use it."""
 
     def __init__(self, routes: Sequence[BaseRoute]) -> None:

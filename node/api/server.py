@@ -22,9 +22,9 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from econode.client.address import make_url
 from econode.client.websocket import MESSAGE_BYTES_MAX
-from node.api.contract import Contract
+from node.api.contract import ApiContract
 from node.api.event_stream import EventStream, OpenStream, ReadEvents
-from node.api.guard import LOOPBACK, Guard, Hosts, Limits, Tokens
+from node.api.guard import LOOPBACK, Guard, Hosts, TokenAuthenticator, TokenLimits
 from node.api.handlers.dashboard import DashboardHandlers
 from node.api.handlers.log import LogHandlers
 from node.api.handlers.mcp import McpDoor
@@ -43,7 +43,7 @@ from node.api.node_service import NodeService
 from node.api.origins import Origins
 from node.api.problems import answer_problems
 from node.api.request_lines import RequestLines
-from node.api.rights import Gate
+from node.api.rights import RightsGate
 from node.api.shortcut import Shortcut
 from node.api.unmasking import skip_masks_of_zeros
 from node.api.watching import Watching
@@ -115,7 +115,7 @@ def make_app(
         servers=[{"url": "."}],  # relative to this document, so a proxy's path prefix is kept
     )
     answer_problems(app)
-    add = Contract(app).add
+    add = ApiContract(app).add
     is_light = isinstance(node, NodeService) and node.is_light
     for handlers in (
         NodeHandlers(node),
@@ -149,7 +149,7 @@ class Api:
         node: NodeService,
         token: str,
         hosts: Hosts = LOOPBACK,
-        limits: Limits = Limits(),  # noqa: B008
+        limits: TokenLimits = TokenLimits(),  # noqa: B008
     ) -> None:
         self._stopping = trio.Event()
         self._streams: dict[trio.CancelScope, int] = {}
@@ -163,7 +163,7 @@ class Api:
         self.app.routes.sort(key=lambda route: not getattr(route, "path", "").startswith(CALLS))
         self._monitoring_app = HttpRules(Watching(self.app))
         idempotent = Idempotent(Shortcut(self.app), node.kept_answers)
-        tokens = Tokens(token, node.grants, Gate(self.app.routes))
+        tokens = TokenAuthenticator(token, node.grants, RightsGate(self.app.routes))
         guard = Guard(idempotent, tokens, compute_body_bytes_max, hosts, limits)
         self._guard = guard
         self._node = node

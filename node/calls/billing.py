@@ -11,9 +11,9 @@ from msgspec import UNSET
 
 from identity.errors import InvalidSchema
 from node.calls.debts import Debts
-from node.calls.sales import Customer, Follower, SoldRun
+from node.calls.sales import Customer, RunCursor, SoldRun
 from node.calls.totals import Totals
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from protocols.calls import messages
@@ -21,33 +21,33 @@ from protocols.calls.accounts import ACCOUNT_TAB
 from protocols.calls.metering import BYTES_PER_TOKEN
 from protocols.calls.rates import MICRO
 from protocols.calls.selling import Debtors, IssuedBill, SellerTab
-from protocols.calls.tabs import Terms
+from protocols.calls.tabs import TabTerms
 
 CHARGE_MS = 10_000
 """A present buyer signs for a run's time in steps of this length."""
 UNSIGNED_MS_MAX = 2 * CHARGE_MS
 """A result is held back while more of its run time than this is unpaid."""
-_read_total = lru_cache(1_024)(Terms.read)
+_read_total = lru_cache(1_024)(TabTerms.read)
 
 
 class Billing:
     """Charges buyers for runs. A `SellerTab` tracks the bills and signed total of one tab or
     account.
 
-    A run's `Follower` is the call through which its buyer receives charges and output. The counters
-    `calls`, `earned` and `lost` run since the node started.
+    A run's `RunCursor` is the call through which its buyer receives charges and output. The
+    counters `calls`, `earned` and `lost` run since the node started.
     """
 
     def __init__(self, node: NodeContext, customers: dict[bytes, Customer]) -> None:
         self._me = node.key.public
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._totals = node.services[Totals]
         self._debts = node.services[Debts]
         self._customers = customers
         self.debtors = Debtors()
         self.calls = self.earned = self.lost = 0
 
-    def open_till(self, terms: Terms, statement: bytes) -> tuple[SellerTab, int]:
+    def open_till(self, terms: TabTerms, statement: bytes) -> tuple[SellerTab, int]:
         """Begin a session's till from the buyer's total. Also returns how much of that total is new
         to this node. Raises InvalidBytes."""
         till = SellerTab(terms)
@@ -240,7 +240,7 @@ class Billing:
         charge = messages.Charge(*ids, 0, charged, price, on_account, frozen, wanted=wanted)
         self._wire.send(run.customer.buyer, charge)
 
-    def send_bill(self, run: SoldRun, follower: Follower) -> None:
+    def send_bill(self, run: SoldRun, follower: RunCursor) -> None:
         due = max(0, run.compute_price() - follower.charged)
         price = self._cap_to_cover(run, follower, due)
         run.discount += due - price
@@ -270,12 +270,12 @@ class Billing:
             run_ms = run.count_units()[1] if run.is_timed else 0
             self._wire.on_billed(run.customer.buyer, self._me, run.ran_ms or run_ms, price)
 
-    def _cap_to_cover(self, run: SoldRun, follower: Follower, price: int) -> int:
+    def _cap_to_cover(self, run: SoldRun, follower: RunCursor, price: int) -> int:
         if follower.session.account is not None:
             return price
         return min(price, self._count_unbilled_cover(run.customer))
 
-    def _cap_to_credit(self, customer: Customer, follower: Follower, price: int) -> int:
+    def _cap_to_credit(self, customer: Customer, follower: RunCursor, price: int) -> int:
         """The part of a price to charge now. A week's work must not all go on account."""
         account = follower.session.account
         if (cover := self._count_unbilled_cover(customer)) or account is None:
@@ -284,7 +284,7 @@ class Billing:
         return max(0, min(price, self.count_credit(customer.buyer) - unsigned))
 
     def _record_charge(
-        self, run: SoldRun, follower: Follower, price: int, *, is_last: bool
+        self, run: SoldRun, follower: RunCursor, price: int, *, is_last: bool
     ) -> bool:
         """Add a price to the tab or to the account. Returns whether it went on account."""
         customer = run.customer

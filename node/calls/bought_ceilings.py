@@ -6,11 +6,11 @@ from the tab's cover. Amounts are in millionths of a credit.
 
 import trio
 
-from node.calls.deals import Deals
 from node.calls.debts import Debts
-from node.calls.exchanges import BoughtCeiling, Deal, Exchange
+from node.calls.exchanges import BoughtCeiling, CallExchange, Supplier
 from node.calls.prepayments import Prepayments
-from node.calls.wire import Wire
+from node.calls.suppliers import Suppliers
+from node.calls.wire import CallWire
 from node.grants.words import advise_higher_limit
 from node.place import NodeContext
 from protocols.calls.messages import Ask
@@ -23,25 +23,25 @@ FROZEN_SECONDS_MAX = 60.0
 class BoughtCeilings:
     """Grants or refuses sellers' requests for a higher ceiling."""
 
-    def __init__(self, node: NodeContext, deals: Deals, prepayments: Prepayments) -> None:
+    def __init__(self, node: NodeContext, suppliers: Suppliers, prepayments: Prepayments) -> None:
         self._node = node
-        self._deals = deals
+        self._suppliers = suppliers
         self._prepayments = prepayments
-        deals.on_ceiling_wanted = self.raise_if_wanted
+        suppliers.on_ceiling_wanted = self.raise_if_wanted
 
-    def raise_if_wanted(self, deal: Deal, exchange: Exchange) -> None:
+    def raise_if_wanted(self, supplier: Supplier, exchange: CallExchange) -> None:
         """Raise an answer's ceiling as far as is wanted and possible, or declare it final."""
         ceiling = exchange.ceiling
         if ceiling is None or ceiling.refusal or ceiling.wanted <= ceiling.amount:
             return
-        if exchange.end is not None or exchange.cancelled_at is not None or not deal.is_ready:
+        if exchange.end is not None or exchange.cancelled_at is not None or not supplier.is_ready:
             return
         cap = self._node.config.calls.credits_max * MICRO
         shortfall = max(0, min(ceiling.wanted, cap) - ceiling.amount)
-        funding_error = self._fund(deal, exchange, ceiling.amount - ceiling.paid + shortfall)
-        if raised := ceiling.payer.hold(min(shortfall, deal.tab.free)):
+        funding_error = self._fund(supplier, exchange, ceiling.amount - ceiling.paid + shortfall)
+        if raised := ceiling.payer.hold(min(shortfall, supplier.tab.free)):
             ceiling.amount += raised
-            deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
+            supplier.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
             if ceiling.frozen_at is not None:
                 is_enough = ceiling.amount >= ceiling.wanted
                 ceiling.frozen_at = None if is_enough else trio.current_time()
@@ -53,15 +53,15 @@ class BoughtCeilings:
             is_overdue = trio.current_time() > ceiling.frozen_at + FROZEN_SECONDS_MAX
             ceiling.refusal = self._find_refusal(ceiling, funding_error, is_overdue=is_overdue)
         if raised or ceiling.refusal:
-            self._deals.follow(deal, exchange)
+            self._suppliers.follow(supplier, exchange)
 
-    def _fund(self, deal: Deal, exchange: Exchange, unpaid: int) -> str:
+    def _fund(self, supplier: Supplier, exchange: CallExchange, unpaid: int) -> str:
         """Start getting cover for an answer. Returns the reason if there will be none."""
         if self._node.services[Debts].is_committee_unreachable:
-            if not deal.tab.covers(unpaid):  # a quote says how far the seller works on account
-                self._node.services[Wire].send(deal.seller, Ask(exchange.capability))
-        elif nursery := self._deals.nursery:
-            problem = self._prepayments.cover(deal.tab, unpaid, nursery)
+            if not supplier.tab.covers(unpaid):  # a quote says how far the seller works on account
+                self._node.services[CallWire].send(supplier.seller, Ask(exchange.capability))
+        elif nursery := self._suppliers.nursery:
+            problem = self._prepayments.cover(supplier.tab, unpaid, nursery)
             return problem.detail if problem else ""
         return ""
 
@@ -83,8 +83,10 @@ class BoughtCeilings:
 
     def _sum_held_by_frozen_answers(self, ceiling: BoughtCeiling) -> int:
         """The credits of this answer's token that waiting answers hold, and so will not release."""
-        deals = self._deals.all.values()
-        ceilings = (exchange.ceiling for deal in deals for exchange in deal.exchanges.values())
+        suppliers = self._suppliers.all.values()
+        ceilings = (
+            exchange.ceiling for supplier in suppliers for exchange in supplier.exchanges.values()
+        )
         waiting = (
             other
             for other in ceilings

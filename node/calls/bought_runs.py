@@ -11,18 +11,18 @@ from collections.abc import Callable
 
 import trio
 
-from econode.exec.formats.messages import WARE
-from econode.formats.direct_packs import Head, encode_input
+from econode.exec.formats.messages import PRODUCT
+from econode.formats.direct_packs import PackHead, encode_input
 from identity.keys import compute_peer_id
 from node.calls.bought_ceilings import BoughtCeilings
-from node.calls.deals import Deals
 from node.calls.debts import Debts
-from node.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Unpaid
+from node.calls.exchanges import BoughtCeiling, BoughtRun, CallExchange, Supplier, Unpaid
 from node.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
-from node.calls.payer import Payer
+from node.calls.payer import RunPayer
 from node.calls.prepayments import Prepayments
 from node.calls.spending import Spending
-from node.calls.wire import Wire
+from node.calls.suppliers import Suppliers
+from node.calls.wire import CallWire
 from node.grants.book import GrantBook
 from node.grants.purse import Asker
 from node.grants.words import advise_higher_limit
@@ -31,7 +31,7 @@ from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.calls.allowance import plan_ceiling_raise_ms
 from protocols.calls.rates import MICRO
 from protocols.calls.timed import TimeMeter
@@ -64,34 +64,35 @@ _STALL_MESSAGES = {
 
 
 class BoughtRuns:
-    """Supervises this node's calls. A `Deal` holds those to one seller, each as an `Exchange`."""
+    """Supervises this node's calls. A `Supplier` holds those to one seller, each as a
+    `CallExchange`."""
 
-    def __init__(self, node: NodeContext, deals: Deals, prepayments: Prepayments) -> None:
+    def __init__(self, node: NodeContext, suppliers: Suppliers, prepayments: Prepayments) -> None:
         self._node = node
-        self._deals = deals
+        self._suppliers = suppliers
         self._prepayments = prepayments
-        self._ceilings = BoughtCeilings(node, deals, prepayments)
-        self._wire = node.services[Wire]
+        self._ceilings = BoughtCeilings(node, suppliers, prepayments)
+        self._wire = node.services[CallWire]
         self._received: list[BoughtRun] = []
         self._received_bytes = 0
-        self._busy_jobs: set[Job] = set()
+        self._busy_jobs: set[TrackedJob] = set()
         self.is_stopping = False
 
     def load(self) -> None:
-        self._deals.runs.load()
-        for run in list(self._deals.runs.records.values()):
+        self._suppliers.runs.load()
+        for run in list(self._suppliers.runs.records.values()):
             self._make_unattended(run)
 
     async def run(self) -> None:
         while True:
-            await await_beat(_TICK_SECONDS if self._deals.all else 4 * _TICK_SECONDS)
+            await await_beat(_TICK_SECONDS if self._suppliers.all else 4 * _TICK_SECONDS)
             self.release_received()
             self._supervise()
-            await self._deals.runs.sync()
+            await self._suppliers.runs.sync()
 
-    def make_payer(self, asker: Asker | None, job: Job | None, seller: bytes) -> Payer:
+    def make_payer(self, asker: Asker | None, job: TrackedJob | None, seller: bytes) -> RunPayer:
         services = self._node.services
-        return Payer(services[Spending], services[Jobs], asker, job, compute_peer_id(seller))
+        return RunPayer(services[Spending], services[Jobs], asker, job, compute_peer_id(seller))
 
     def make_ceiling(
         self, asker: Asker | None, seller: bytes, reserved: int, budget: int
@@ -101,9 +102,11 @@ class BoughtRuns:
         payer.reserved_micro = reserved
         return BoughtCeiling(payer, reserved, budget)
 
-    def list_exchanges(self) -> list[Exchange]:
+    def list_exchanges(self) -> list[CallExchange]:
         return [
-            exchange for deal in self._deals.all.values() for exchange in deal.exchanges.values()
+            exchange
+            for supplier in self._suppliers.all.values()
+            for exchange in supplier.exchanges.values()
         ]
 
     def count_payable_ms(self, run: BoughtRun) -> int:
@@ -118,30 +121,30 @@ class BoughtRuns:
     async def raise_ceilings(self) -> None:
         """Do the work of the next tick now, and store the runs."""
         self._supervise()
-        await self._deals.runs.sync()
+        await self._suppliers.runs.sync()
 
     # --- programs come and go -----------------------------------------------------------------
 
     def find(self, id_: bytes) -> BoughtRun | None:
-        return self._deals.runs.records.get(id_)
+        return self._suppliers.runs.records.get(id_)
 
-    def _find_exchange(self, run: BoughtRun) -> Exchange | None:
-        exchanges = self._deals.get(run.seller).exchanges.values()
+    def _find_exchange(self, run: BoughtRun) -> CallExchange | None:
+        exchanges = self._suppliers.get(run.seller).exchanges.values()
         return next((exchange for exchange in exchanges if exchange.run is run), None)
 
     def is_attended(self, run: BoughtRun) -> bool:
         exchange = self._find_exchange(run)
         return exchange is not None and exchange.wants_output
 
-    def reattach(self, run: BoughtRun, on_notice: Callable[[str], None]) -> Exchange:
+    def reattach(self, run: BoughtRun, on_notice: Callable[[str], None]) -> CallExchange:
         """Ask for the output of a run that is not attended."""
         exchange = self._find_exchange(run) or self._make_unattended(run)
         exchange.wants_output = True
         exchange.on_notice = on_notice
-        self._deals.follow(self._deals.get(run.seller), exchange)
+        self._suppliers.follow(self._suppliers.get(run.seller), exchange)
         return exchange
 
-    def abandon(self, exchange: Exchange) -> None:
+    def abandon(self, exchange: CallExchange) -> None:
         """Cancel the call of a caller that leaves, unless its run is to go on unattended."""
         run = exchange.run
         if exchange.end is not None:
@@ -149,18 +152,18 @@ class BoughtRuns:
         if run is not None and not run.is_cancelled and (run.is_kept or self.is_stopping):
             self._make_unattended(run)
         else:
-            self._deals.cancel(self._deals.get(exchange.seller), exchange)
+            self._suppliers.cancel(self._suppliers.get(exchange.seller), exchange)
 
     def cancel(self, id_: bytes) -> None:
         """Cancel a run, whether or not a program attends it."""
         if (run := self.find(id_)) and (exchange := self._find_exchange(run)):
             exchange.problem = Problem("cancelled", "the run was cancelled", status=409)
             exchange.news.set()
-            self._deals.cancel(self._deals.get(run.seller), exchange)
+            self._suppliers.cancel(self._suppliers.get(run.seller), exchange)
 
     def finish(self, run: BoughtRun, output_bytes: int | None) -> None:
         """Note that a result of this size has reached its program; None if it could not."""
-        if run.id not in self._deals.get(run.seller).delivered:
+        if run.id not in self._suppliers.get(run.seller).delivered:
             return
         if output_bytes is None and (run.is_kept or self.is_stopping):
             self._make_unattended(run)
@@ -171,30 +174,32 @@ class BoughtRuns:
             self.release_received()
 
     def release_received(self) -> None:
-        by_deal = defaultdict[Deal, list[bytes]](list)
+        by_supplier = defaultdict[Supplier, list[bytes]](list)
         for run in self._received:
-            deal = self._deals.get(run.seller)
-            if run.id in deal.delivered:
-                by_deal[deal].append(run.id)
+            supplier = self._suppliers.get(run.seller)
+            if run.id in supplier.delivered:
+                by_supplier[supplier].append(run.id)
         self._received.clear()
         self._received_bytes = 0
-        for deal, ids in by_deal.items():
-            self._deals.release(deal, ids)
+        for supplier, ids in by_supplier.items():
+            self._suppliers.release(supplier, ids)
 
-    def _make_unattended(self, run: BoughtRun) -> Exchange:
+    def _make_unattended(self, run: BoughtRun) -> CallExchange:
         """Make a run unattended. That takes a new session, since output may be on its way."""
-        deal = self._deals.get(run.seller)
-        self._deals.interrupt(deal, "a program has left", "well")
-        deal.delivered.pop(run.id, None)
+        supplier = self._suppliers.get(run.seller)
+        self._suppliers.interrupt(supplier, "a program has left", "well")
+        supplier.delivered.pop(run.id, None)
         if (former := self._find_exchange(run)) is not None:
-            self._deals.remove(deal, former, Unpaid("its program has left", may_repeat=True))
+            self._suppliers.remove(
+                supplier, former, Unpaid("its program has left", may_repeat=True)
+            )
             if former.payer is not None:
                 former.payer.release()
         payer = self._restore_payer(run)
-        meter = TimeMeter(encode_input(Head(0, 0, 0), []), read_elapsed_ms)
+        meter = TimeMeter(encode_input(PackHead(0, 0, 0), []), read_elapsed_ms)
         meter.inputs_max = run.input_bytes
         meter.outputs_max = run.ceiling_ms
-        exchange = Exchange(
+        exchange = CallExchange(
             run.id,
             run.seller,
             run.capability,
@@ -207,10 +212,10 @@ class BoughtRuns:
             is_sent=True,
             cancelled_at=trio.current_time() if run.is_cancelled else None,
         )
-        self._deals.add(deal, exchange, 0)
+        self._suppliers.add(supplier, exchange, 0)
         return exchange
 
-    def _restore_payer(self, run: BoughtRun) -> Payer:
+    def _restore_payer(self, run: BoughtRun) -> RunPayer:
         asker = None
         if run.grant is not None:
             book = self._node.services[GrantBook]
@@ -226,15 +231,17 @@ class BoughtRuns:
     # --- each tick ----------------------------------------------------------------------------
 
     def _supervise(self) -> None:
-        for seller in [seller for seller, deal in self._deals.all.items() if deal.exchanges]:
-            deal = self._deals.get(seller)
+        for seller in [
+            seller for seller, supplier in self._suppliers.all.items() if supplier.exchanges
+        ]:
+            supplier = self._suppliers.get(seller)
             if self._wire.can_reach(seller):
-                self._deals.begin(deal)
-            for exchange in list(deal.exchanges.values()):
+                self._suppliers.begin(supplier)
+            for exchange in list(supplier.exchanges.values()):
                 if exchange.end is None:
-                    self._handle_stall(deal, exchange)
-                    self._ceilings.raise_if_wanted(deal, exchange)
-            self._keep_covered(deal)
+                    self._handle_stall(supplier, exchange)
+                    self._ceilings.raise_if_wanted(supplier, exchange)
+            self._keep_covered(supplier)
         live = [call for call in self.list_exchanges() if call.run and call.cancelled_at is None]
         running = [call for call in live if call.run and not call.run.has_ended]
         runs_by_job = Counter(call.payer.job for call in running if call.payer)
@@ -245,8 +252,8 @@ class BoughtRuns:
                 self._cancel_if_due(exchange, run, payer, spenders)
         self._update_jobs(running)
 
-    def _update_jobs(self, running: list[Exchange]) -> None:
-        runs_by_job: defaultdict[Job, list[Exchange]] = defaultdict(list)
+    def _update_jobs(self, running: list[CallExchange]) -> None:
+        runs_by_job: defaultdict[TrackedJob, list[CallExchange]] = defaultdict(list)
         for exchange in running:
             if exchange.payer and exchange.payer.job:
                 runs_by_job[exchange.payer.job].append(exchange)
@@ -258,20 +265,20 @@ class BoughtRuns:
             job.stall_reason = self._describe_stall(runs[0]) if is_stalled else ""
         self._busy_jobs = busy_jobs
 
-    def _describe_stall(self, exchange: Exchange) -> str:
-        cause = exchange.frozen if self._deals.get(exchange.seller).is_ready else None
+    def _describe_stall(self, exchange: CallExchange) -> str:
+        cause = exchange.frozen if self._suppliers.get(exchange.seller).is_ready else None
         return f"worker {compute_peer_id(exchange.seller)} {_STALL_MESSAGES[cause]}"
 
-    def _handle_stall(self, deal: Deal, exchange: Exchange) -> None:
-        if deal.is_ready and exchange.frozen is None:
+    def _handle_stall(self, supplier: Supplier, exchange: CallExchange) -> None:
+        if supplier.is_ready and exchange.frozen is None:
             exchange.stalled_s = exchange.movable_s = 0.0
             return
         # Count ticks, because the time in which this machine slept says nothing of the seller.
         exchange.stalled_s += _TICK_SECONDS
-        cause = exchange.frozen if deal.is_ready else None
+        cause = exchange.frozen if supplier.is_ready else None
         if exchange.stalled_s == _NOTICE_SECONDS:
             exchange.on_notice(self._describe_stall(exchange))
-        if exchange.cancelled_at is not None and exchange.payer and not deal.is_ready:
+        if exchange.cancelled_at is not None and exchange.payer and not supplier.is_ready:
             exchange.payer.release()  # the seller may never return
         is_movable = cause != "ceiling" and exchange.cancelled_at is None and exchange.may_move()
         if is_movable:
@@ -282,40 +289,44 @@ class BoughtRuns:
             # An unreachable seller may have worked for all the time that this node was away.
             unseen_s = (read_clock_ms() - run.began_ms) / 1_000 - exchange.movable_s
             move_after_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000 if cause else unseen_s)
-            retention_ms = STORED_RETENTION_MS if run.capability == WARE else RETENTION_MS
+            retention_ms = STORED_RETENTION_MS if run.capability == PRODUCT else RETENTION_MS
             give_up_after_s = retention_ms / 1_000
         should_move = is_movable and exchange.movable_s >= move_after_s
         if should_move or exchange.stalled_s > give_up_after_s:
             reason = "it has frozen the call" if cause else "the connection was lost"
-            if deal.is_ready:
+            if supplier.is_ready:
                 exchange.problem = Problem("seller-failed", reason, status=502)
-                self._deals.cancel(deal, exchange)
+                self._suppliers.cancel(supplier, exchange)
                 exchange.news.set()
             else:
-                self._deals.end(deal, exchange, Unpaid(reason, is_outage=True))
+                self._suppliers.end(supplier, exchange, Unpaid(reason, is_outage=True))
 
-    def _keep_covered(self, deal: Deal) -> None:
+    def _keep_covered(self, supplier: Supplier) -> None:
         """Fund the tab ahead of the next charges, so that they need not go on account."""
         long_running = (
             exchange
-            for exchange in deal.exchanges.values()
+            for exchange in supplier.exchanges.values()
             if exchange.run and (exchange.paid or exchange.stalled_s)
         )
         cover_needed = min(
             _COVER_AHEAD_MS * sum(exchange.rates.per_output for exchange in long_running),
             _COVER_AHEAD_MAX,
         )
-        nursery = self._deals.nursery
-        can_fund = self._wire.can_reach(deal.seller) and (deal.is_ready or not deal.tab.cover)
+        nursery = self._suppliers.nursery
+        can_fund = self._wire.can_reach(supplier.seller) and (
+            supplier.is_ready or not supplier.tab.cover
+        )
         if (
             cover_needed
             and can_fund
             and nursery
             and not self._node.services[Debts].is_committee_unreachable
         ):
-            self._prepayments.cover(deal.tab, cover_needed, nursery)
+            self._prepayments.cover(supplier.tab, cover_needed, nursery)
 
-    def _raise_ceiling(self, exchange: Exchange, run: BoughtRun, payer: Payer, runs: int) -> None:
+    def _raise_ceiling(
+        self, exchange: CallExchange, run: BoughtRun, payer: RunPayer, runs: int
+    ) -> None:
         wanted_ms = min(run.limit_ms, run.paid_ms + _find_unpaid_ms_max(run)) - run.ceiling_ms
         is_young = trio.current_time() < exchange.began_at + _YOUNG_SECONDS
         if (
@@ -328,7 +339,7 @@ class BoughtRuns:
         if rate and (funds := payer.list_funds(runs)):
             if payer.job is not None and payer.job.turn.locked():  # tasks are being opened
                 return
-            if run.capability == WARE:
+            if run.capability == PRODUCT:
                 funds = payer.list_command_funds(runs, run.is_kept)
             ahead_ms = run.ceiling_ms - run.paid_ms
             wanted_ms = min(wanted_ms, plan_ceiling_raise_ms(rate, ahead_ms, funds))
@@ -337,18 +348,18 @@ class BoughtRuns:
             return  # a raise of less than 1 % is not worth a message
         if wanted_ms:
             run.ceiling_ms = exchange.meter.outputs_max = run.ceiling_ms + wanted_ms
-            self._deals.runs.put(run)
-            self._deals.follow(self._deals.get(run.seller), exchange)
+            self._suppliers.runs.put(run)
+            self._suppliers.follow(self._suppliers.get(run.seller), exchange)
 
     def _cancel_if_due(
-        self, exchange: Exchange, run: BoughtRun, payer: Payer, spenders: list[Payer]
+        self, exchange: CallExchange, run: BoughtRun, payer: RunPayer, spenders: list[RunPayer]
     ) -> None:
         problem = payer.find_stop_reason()
         is_spent = exchange.frozen == "ceiling" and run.paid_ms >= run.ceiling_ms
         is_overdrawn = any(fund.left < 0 for fund in payer.list_funds())  # a budget was lowered
         if problem is None and (is_overdrawn or (is_spent and not payer.may_get_more(spenders))):
             detail = "the budget or the token's limit was used up"
-            if run.capability != WARE:  # a command that uses fewer cores is billed for less time
+            if run.capability != PRODUCT:  # a command that uses fewer cores is billed for less time
                 detail += f" after {run.paid_ms // 1_000} s"
             remedy = "raise the budget"
             if payer.asker is not None:
@@ -361,11 +372,11 @@ class BoughtRuns:
         if problem or is_orphaned:
             exchange.problem = problem
             exchange.news.set()
-            self._deals.cancel(self._deals.get(run.seller), exchange)
+            self._suppliers.cancel(self._suppliers.get(run.seller), exchange)
 
 
 def _is_detached(run: BoughtRun) -> bool:
-    return run.is_kept and run.capability == WARE
+    return run.is_kept and run.capability == PRODUCT
 
 
 def _find_unpaid_ms_max(run: BoughtRun) -> int:

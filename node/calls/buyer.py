@@ -4,10 +4,10 @@ A call is paid from a tab (a payment channel with one seller), whose prepaid cre
 A market holds the sellers' quotes for one capability or model. Prices are in millionths of a
 credit.
 
-A buyer first begins a session with a seller; session and tab together are a deal. A meter counts a
-call's units (bytes, tokens or milliseconds), and `Limits` cap the tokens of a call to a model. A
-`SellerRecord` holds this buyer's experience with one seller, which is paused for a while after a
-failure.
+A buyer first begins a session with a seller; a `Supplier` holds it and the tab. A meter
+counts a call's units (bytes, tokens or milliseconds), and `Limits` cap the tokens of a call to a
+model. A `CallExperience` holds this buyer's experience with one seller, which is paused for a while
+after a failure.
 """
 
 import math
@@ -19,25 +19,25 @@ from functools import partial
 import trio
 
 from econode.agents.calling import BAD_INPUT
-from econode.exec.formats.messages import WARE
+from econode.exec.formats.messages import PRODUCT
 from identity.keys import compute_peer_id
 from node.calls.bought_runs import BoughtRuns
-from node.calls.deals import IDLE_SECONDS, PING_SECONDS, Deals
 from node.calls.exchanges import (
+    BilledCall,
     BoughtCeiling,
     BoughtRun,
-    Deal,
-    Exchange,
-    Paid,
+    CallExchange,
+    Supplier,
     Unpaid,
 )
-from node.calls.market import FRESH_SECONDS, Market, QuoteCollector
-from node.calls.orders import Deliver, Order, Receipt
+from node.calls.market import FRESH_SECONDS, CallMarket, QuoteCollector
+from node.calls.orders import CallOrder, CallReceipt, Deliver
 from node.calls.prepayments import Prepayments, require_tabs
 from node.calls.roles import QuoteListener
-from node.calls.search import TRIES_PER_SELLER, Search, SellerFinder
+from node.calls.search import TRIES_PER_SELLER, SellerFinder, SellerSearch
 from node.calls.spending import Spending
-from node.calls.wire import Wire
+from node.calls.suppliers import IDLE_SECONDS, PING_SECONDS, Suppliers
+from node.calls.wire import CallWire
 from node.grants.purse import ASKER
 from node.machine.beat import await_beat, read_trio_ms
 from node.machine.clock import read_clock_ms
@@ -47,7 +47,7 @@ from node.service_set import Sample
 from node.services.readers import Readers
 from protocols.calls import messages, routing
 from protocols.calls.rates import MICRO, compute_max_price
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 MARKETS_MAX = 64
 """The most capabilities and models whose sellers are tracked at a time."""
@@ -55,7 +55,7 @@ _BILL_SECONDS = 2.0
 _SELLER_TOO_OLD = "its release is too old for direct calls; its owner must upgrade Econode"
 
 
-async def _wait_for_bill(exchange: Exchange) -> None:
+async def _wait_for_bill(exchange: CallExchange) -> None:
     """Wait briefly for the bill of a cancelled call that is paid by time, because the caller needs
     to know what the call has cost.
     """
@@ -75,21 +75,23 @@ class Buyer:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._wire.buyer = self
-        self.markets: dict[bytes, Market] = {}
-        self.deals = Deals(node, self.markets)
-        self._prepayments = Prepayments(node, self.deals)
+        self.markets: dict[bytes, CallMarket] = {}
+        self.suppliers = Suppliers(node, self.markets)
+        self._prepayments = Prepayments(node, self.suppliers)
         self.scout = QuoteCollector(node, self._wire, self._dial)
         self._spending = node.services.share(Spending())
-        self.runs = BoughtRuns(node, self.deals, self._prepayments)
-        self.finder = SellerFinder(node, self.deals, self._prepayments, self.scout, self._spending)
+        self.runs = BoughtRuns(node, self.suppliers, self._prepayments)
+        self.finder = SellerFinder(
+            node, self.suppliers, self._prepayments, self.scout, self._spending
+        )
         self._calls = self._failed = 0
         self._offers_fetched_at = float("-inf")
 
     @property
     def spent(self) -> int:
-        return self.deals.spent
+        return self.suppliers.spent
 
     async def load(self) -> None:
         self.runs.load()
@@ -99,20 +101,20 @@ class Buyer:
         self.runs.release_received()
 
     def list_warnings(self) -> list[str]:
-        return self.deals.runs.list_warnings()
+        return self.suppliers.runs.list_warnings()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
-            self.deals.nursery = nursery
+            self.suppliers.nursery = nursery
             try:
                 nursery.start_soon(self._spending.run)
                 nursery.start_soon(self.runs.run)
                 while True:
-                    self.deals.check_sessions()
+                    self.suppliers.check_sessions()
                     self._dial()
                     await await_beat(PING_SECONDS)
             finally:
-                self.deals.nursery = None
+                self.suppliers.nursery = None
 
     def list_samples(self) -> Iterator[Sample]:
         yield "econode_calls_total", ("bought",), self._calls
@@ -121,7 +123,7 @@ class Buyer:
 
     def handle(self, peer: bytes, message: messages.ToBuyer) -> None:
         if not isinstance(message, messages.Quote):
-            self.deals.handle(peer, message)
+            self.suppliers.handle(peer, message)
             return
         if not message.keeps_runs:
             message = messages.Quote(message.capability, None, 1, _SELLER_TOO_OLD)
@@ -131,10 +133,10 @@ class Buyer:
             if market.get_id(peer) == message.capability:
                 market.take(peer, message)
                 if peer in market.invited:
-                    self.deals.note_quote(peer, message)
+                    self.suppliers.note_quote(peer, message)
 
     def on_away(self, peer: bytes) -> None:
-        self.deals.on_away(peer)
+        self.suppliers.on_away(peer)
 
     def _dial(self) -> None:
         since = trio.current_time() - IDLE_SECONDS
@@ -143,22 +145,22 @@ class Buyer:
             key=lambda market: -market.used,
         )
         active_sellers = [
-            deal.seller
-            for deal in self.deals.all.values()
-            if deal.session is not None or deal.exchanges
+            supplier.seller
+            for supplier in self.suppliers.all.values()
+            if supplier.session is not None or supplier.exchanges
         ]
         invited = [seller for market in active_markets for seller in market.invited]
         self._node.dial("calls", dict.fromkeys([*active_sellers, *invited]))
 
     def get_market(
         self, capability: bytes, name: str, list_sellers: Callable[[], Sequence[bytes]]
-    ) -> Market:
+    ) -> CallMarket:
         market = self.markets.get(capability)
         if market is None:
             if len(self.markets) >= MARKETS_MAX:
                 oldest = min(self.markets.values(), key=lambda candidate: candidate.used)
                 del self.markets[oldest.capability]
-            market = self.markets[capability] = Market(capability, name, list_sellers)
+            market = self.markets[capability] = CallMarket(capability, name, list_sellers)
         market.used = trio.current_time()
         return market
 
@@ -177,34 +179,34 @@ class Buyer:
             await main.refresh_market()
         elif main.light and trio.current_time() > self._offers_fetched_at + FRESH_SECONDS:
             self._offers_fetched_at = trio.current_time()
-            self.deals.require_nursery().start_soon(fetch_offers)
+            self.suppliers.require_nursery().start_soon(fetch_offers)
         await self._node.services[Readers].catch_up()
 
     # --- one call -----------------------------------------------------------------------------
 
-    async def call(self, order: Order, deliver: Deliver | None = None) -> Receipt:
+    async def call(self, order: CallOrder, deliver: Deliver | None = None) -> CallReceipt:
         """Make a call. Cancelling it stops the seller's work; the output so far is paid."""
         require_tabs(self._node.main, "calls can be paid")
         asker = ASKER.get()
         if asker is not None:
             await asker.book.check_writable()
         market = self.get_market(order.capability, order.name, order.list_sellers)
-        search = Search(order, market, asker, order.make_meter(order.data))
+        search = SellerSearch(order, market, asker, order.make_meter(order.data))
         while True:
             try:
-                deal, record, price_max = await self.finder.find_seller(search)
+                supplier, record, price_max = await self.finder.find_seller(search)
             except Problem as problem:
                 raise problem if search.rejected is None else search.rejected[1] from None
             has_got_preferred = search.gets_preferred(record)
-            exchange = await self._call_seller(search, deal, record, price_max, deliver)
+            exchange = await self._call_seller(search, supplier, record, price_max, deliver)
             end = exchange.end
             seller = compute_peer_id(record.seller)
-            if isinstance(end, Paid) and exchange.cancelled_at is None:
+            if isinstance(end, BilledCall) and exchange.cancelled_at is None:
                 self._note_answer(search, record)
                 if order.is_rated:
                     self._note_delivery(exchange, end)
-                return Receipt(record.seller, end, exchange.pieces)
-            if exchange.paid and not isinstance(end, Paid):
+                return CallReceipt(record.seller, end, exchange.pieces)
+            if exchange.paid and not isinstance(end, BilledCall):
                 order.on_part_paid(exchange.paid)
             if exchange.problem is not None:
                 raise exchange.problem
@@ -234,7 +236,12 @@ class Buyer:
             record.note = end.detail
 
     def _note_rejection(
-        self, search: Search, record: SellerRecord, exchange: Exchange, end: Unpaid, is_final: bool
+        self,
+        search: SellerSearch,
+        record: CallExperience,
+        exchange: CallExchange,
+        end: Unpaid,
+        is_final: bool,
     ) -> None:
         """Raises the rejection, unless a second seller is to be asked first."""
         rejection = search.order.explain(end)
@@ -247,11 +254,13 @@ class Buyer:
             raise rejection
         search.rejected = (record, rejection)
 
-    def _note_delivery(self, exchange: Exchange, end: Paid) -> None:
-        if exchange.capability != WARE:  # only a command's outcome says whether it was lost
+    def _note_delivery(self, exchange: CallExchange, end: BilledCall) -> None:
+        if exchange.capability != PRODUCT:  # only a command's outcome says whether it was lost
             self.scout.note_outcome(exchange.seller, True, end.price)
 
-    def _note_silence(self, search: Search, record: SellerRecord, *, has_delivered: bool) -> None:
+    def _note_silence(
+        self, search: SellerSearch, record: CallExperience, *, has_delivered: bool
+    ) -> None:
         """Record that a seller was silent for too long, and exclude it from this call. Raises
         Problem if some of its output was already delivered, since the call then cannot move to
         another seller.
@@ -269,7 +278,7 @@ class Buyer:
             remedy = "send the request again"
             raise Problem("seller-failed", detail, where=where, remedy=remedy, status=502)
 
-    def _note_answer(self, search: Search, record: SellerRecord) -> None:
+    def _note_answer(self, search: SellerSearch, record: CallExperience) -> None:
         self.finder.note_conversation(search.order.conversation, record.seller)
         if record.seller in search.plain:
             record.plain_until_ms = read_trio_ms() + _PLAIN_MS
@@ -283,12 +292,12 @@ class Buyer:
 
     async def _call_seller(
         self,
-        search: Search,
-        deal: Deal,
-        record: SellerRecord,
+        search: SellerSearch,
+        supplier: Supplier,
+        record: CallExperience,
         price_max: int,
         deliver: Deliver | None,
-    ) -> Exchange:
+    ) -> CallExchange:
         order = search.order
         began = trio.current_time()
         exchange = self._make_exchange(search, record, price_max)
@@ -298,13 +307,13 @@ class Buyer:
             and self._has_rival(search.market, exchange)
         )
         is_queued = record.quote is not None and record.quote.queues
-        self.deals.add(deal, exchange, 0 if is_queued else price_max)
+        self.suppliers.add(supplier, exchange, 0 if is_queued else price_max)
         record.under_way += 1
         try:
-            await self.deals.send_input(deal, exchange, deal.session)
+            await self.suppliers.send_input(supplier, exchange, supplier.session)
             await self._deliver_output(exchange, deliver, order.silence_s)
         finally:
-            collected = self.deals.take_pieces(exchange)
+            collected = self.suppliers.take_pieces(exchange)
             waited_us = 1 + round(1e6 * ((exchange.first_at or trio.current_time()) - began))
             # A seller that never answers must not stay the fastest.
             is_slow = exchange.end is None and waited_us > (record.first_byte_us or 0)
@@ -317,7 +326,9 @@ class Buyer:
         exchange.pieces = collected
         return exchange
 
-    def _make_exchange(self, search: Search, record: SellerRecord, price_max: int) -> Exchange:
+    def _make_exchange(
+        self, search: SellerSearch, record: CallExperience, price_max: int
+    ) -> CallExchange:
         order = search.order
         assert record.rates is not None
         run = order.run
@@ -326,7 +337,7 @@ class Buyer:
         ceiling = None
         if (budget := search.budgets.get(record.seller)) is not None:
             ceiling = self.runs.make_ceiling(search.asker, record.seller, price_max, budget)
-        exchange = Exchange(
+        exchange = CallExchange(
             run.id if run else secrets.token_bytes(messages.RUN_ID_BYTES),
             record.seller,
             search.market.get_id(record.seller),
@@ -347,7 +358,7 @@ class Buyer:
             exchange.meter.outputs_max = run.ceiling_ms
         return exchange
 
-    def _has_rival(self, market: Market, exchange: Exchange) -> bool:
+    def _has_rival(self, market: CallMarket, exchange: CallExchange) -> bool:
         """Whether another seller could take a call at once."""
         now_ms = read_trio_ms()
         return any(
@@ -359,16 +370,16 @@ class Buyer:
             for record in market.records.values()
         )
 
-    async def _abandon_exchange(self, exchange: Exchange) -> None:
+    async def _abandon_exchange(self, exchange: CallExchange) -> None:
         self.runs.abandon(exchange)
         exchange.data = None
         is_billed = exchange.end is None and exchange.meter.is_timed
-        if is_billed and self.deals.get(exchange.seller).is_ready:
+        if is_billed and self.suppliers.get(exchange.seller).is_ready:
             await _wait_for_bill(exchange)
 
     async def resume(
-        self, run: BoughtRun, on_notice: Callable[[str], None], market: Market | None = None
-    ) -> Receipt | None:
+        self, run: BoughtRun, on_notice: Callable[[str], None], market: CallMarket | None = None
+    ) -> CallReceipt | None:
         """Wait for a run that was begun earlier; None if its seller never got it. A stalled run is
         given up in favour of the `market`'s other sellers."""
         exchange = self.runs.reattach(run, on_notice)
@@ -376,22 +387,22 @@ class Buyer:
         try:
             await self._deliver_output(exchange, None, math.inf)
         finally:
-            pieces = self.deals.take_pieces(exchange)
+            pieces = self.suppliers.take_pieces(exchange)
             await self._abandon_exchange(exchange)
         if exchange.problem is not None:
             raise exchange.problem
         end = exchange.end
-        if isinstance(end, Paid) and exchange.cancelled_at is None:
+        if isinstance(end, BilledCall) and exchange.cancelled_at is None:
             self._calls += 1
             self._note_delivery(exchange, end)
-            return Receipt(run.seller, end, pieces)
+            return CallReceipt(run.seller, end, pieces)
         if isinstance(end, Unpaid) and not end.may_repeat:
             detail = f"seller {compute_peer_id(run.seller)} gave no result: {end.detail}"
             raise Problem("seller-failed", detail, status=502)
         return None
 
     async def _deliver_output(
-        self, exchange: Exchange, deliver: Deliver | None, silence_s: float
+        self, exchange: CallExchange, deliver: Deliver | None, silence_s: float
     ) -> None:
         """Deliver a call's output until the call ends, or its seller is silent for too long."""
         asker = ASKER.get()
@@ -409,38 +420,38 @@ class Buyer:
                 await exchange.news.wait()
             exchange.news = trio.Event()
             is_new = exchange.is_started and not is_announced
-            if deliver and ((pieces := self.deals.take_pieces(exchange)) or is_new):
+            if deliver and ((pieces := self.suppliers.take_pieces(exchange)) or is_new):
                 if asker is not None:  # revoking a token ends its streams
                     asker.book.check(asker.grant, read_clock_ms())
                 is_announced = True
                 await deliver(pieces)
 
-    def _note_failure(self, search: Search, record: SellerRecord, end: Unpaid) -> None:
+    def _note_failure(self, search: SellerSearch, record: CallExperience, end: Unpaid) -> None:
         if end.rejection is None and not end.may_repeat:
             record.note_failure(end.detail, read_trio_ms())
             self._failed += 1
-            is_refused_command = search.order.capability == WARE and end.is_refusal
+            is_refused_command = search.order.capability == PRODUCT and end.is_refusal
             if not (end.is_outage or is_refused_command):
                 paid = search.order.run.paid if search.order.run else 0
                 self.scout.note_outcome(record.seller, False, paid)
 
     def _note_end(
         self,
-        search: Search,
-        record: SellerRecord,
+        search: SellerSearch,
+        record: CallExperience,
         price_max: int | BoughtCeiling,
         is_preferred: bool,
-        end: Paid | Unpaid,
+        end: BilledCall | Unpaid,
     ) -> None:
         record.under_way -= 1
-        price = end.price if isinstance(end, Paid) else 0
+        price = end.price if isinstance(end, BilledCall) else 0
         if isinstance(price_max, BoughtCeiling):
             price_max.payer.release()
         elif (payer := search.order.payer) is None:
             self._spending.settle(search.asker, price_max, price)
         elif search.order.run is not None and search.order.run.is_cancelled:
             payer.release()  # the caller may have left long ago
-        if isinstance(end, Paid):
+        if isinstance(end, BilledCall):
             if record.seller not in search.overdue:
                 record.note_success()
                 record.note = ""

@@ -15,7 +15,7 @@ import trio
 
 from identity.errors import EconodeError
 from node.calls.debts import Debts
-from node.calls.seller import Seller
+from node.calls.seller import CallSeller
 from node.calls.totals import Totals
 from node.logger.lines import about
 from node.machine.beat import await_beat
@@ -53,7 +53,7 @@ class Claims:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._totals = node.services[Totals]
-        self._seller = node.services[Seller]
+        self._seller = node.services[CallSeller]
 
     async def run(self) -> None:
         for round_number in count(1):

@@ -14,14 +14,14 @@ from identity.keys import compute_peer_id
 from node.agents.work.limits import count_workers
 from node.calls.record_file import RecordFile
 from node.calls.totals import TABS_MAX
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.services.inviter_book import InviterBook
 from node.services.orders import order
 from node.services.trading import describe_trading
 from protocols.calls import accounts
-from protocols.calls.accounts import Account
+from protocols.calls.accounts import CallAccount
 from protocols.calls.rates import MICRO, round_up
 from protocols.ledger.operations.cells import Prepay
 
@@ -46,7 +46,7 @@ class Debts:
         self._node = node
         self._me = node.key.public
         self._file = RecordFile(
-            node.home.path / FILE, Account, lambda account: account.buyer + account.seller
+            node.home.path / FILE, CallAccount, lambda account: account.buyer + account.seller
         )
         self._cores = count_workers(node.config)
         self._inviters = node.services.list_of(InviterBook)
@@ -68,7 +68,7 @@ class Debts:
                         self._age_or_settle(account, nursery)
                 await self._file.sync()
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Count lost payments as owed again."""
         if cut.is_main and cut.is_exact:
             for account in list(self._file.records.values()):
@@ -104,10 +104,10 @@ class Debts:
                 self._works_since = inf
         return self._is_unreachable
 
-    def get(self, buyer: bytes, seller: bytes) -> Account:
+    def get(self, buyer: bytes, seller: bytes) -> CallAccount:
         stored = self._file.records.get(buyer + seller)
         books = self._node.main.chain.state.books
-        account = accounts.apply_payments(stored or Account(buyer, seller), books)
+        account = accounts.apply_payments(stored or CallAccount(buyer, seller), books)
         if stored is not None and account is not stored:
             self._file.put(account)
         return account
@@ -121,7 +121,7 @@ class Debts:
                 account = replace(account, accounts_known=known)
             self._file.put(replace(account, amount=amount, statement=statement))
 
-    def list_unsettled(self) -> list[Account]:
+    def list_unsettled(self) -> list[CallAccount]:
         stored = [account for account in self._file.records.values() if account.owed]
         refreshed = (self.get(account.buyer, account.seller) for account in stored)
         return [account for account in refreshed if account.owed]
@@ -135,7 +135,7 @@ class Debts:
         self._works_since = min(self._works_since, trio.current_time())
         return is_current and trio.current_time() >= self._works_since + _STEADY_SECONDS
 
-    def _age_or_settle(self, account: Account, nursery: trio.Nursery) -> None:
+    def _age_or_settle(self, account: CallAccount, nursery: trio.Nursery) -> None:
         if account.seller == self._me:
             if (aged := accounts.add_waiting_time(account, 1)) is not account:
                 self._file.put(aged)
@@ -153,7 +153,7 @@ class Debts:
     def _count_payable(self, buyer: bytes, seller: bytes) -> int:
         return accounts.count_payable(self._node.main.chain.state.books, buyer, seller)
 
-    async def _settle(self, account: Account) -> None:
+    async def _settle(self, account: CallAccount) -> None:
         seller = account.seller
         credits = min(round_up(account.owed), self._count_payable(self._me, seller))
         try:
@@ -201,7 +201,7 @@ class Debts:
             if account.is_overdue
         )
 
-    def _is_new_key_of(self, buyer: bytes, debt: Account) -> bool:
+    def _is_new_key_of(self, buyer: bytes, debt: CallAccount) -> bool:
         books = self._inviters
         return any(book.is_new_key(buyer, debt.buyer, debt.accounts_known) for book in books)
 

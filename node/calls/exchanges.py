@@ -7,7 +7,7 @@ import msgspec
 import trio
 
 from identity.schema import U63, Digest, Key
-from node.calls.payer import Payer
+from node.calls.payer import RunPayer
 from node.problem import Problem
 from protocols.calls.buying import Tab
 from protocols.calls.messages import Frozen, RunId
@@ -16,7 +16,7 @@ from protocols.calls.rates import Rates
 
 
 @dataclass(frozen=True, slots=True)
-class Paid:
+class BilledCall:
     """The end of a call that was billed. `price` is in millionths of a credit. `report` is the
     token usage that the seller's model server has reported, which the buyer cannot verify.
     """
@@ -81,7 +81,7 @@ class BoughtCeiling:
     """The most that a model's answer may cost so far: `amount`, which the seller asks to have
     raised to `wanted`. `budget` is what could be spent when the call began."""
 
-    payer: Payer
+    payer: RunPayer
     amount: int
     budget: int
     wanted: int = 0
@@ -93,7 +93,7 @@ class BoughtCeiling:
 
 
 @dataclass(slots=True, eq=False)
-class Exchange:
+class CallExchange:
     """One call at one seller. It lasts until the seller ends it, even if the caller has left."""
 
     id: bytes
@@ -101,12 +101,12 @@ class Exchange:
     capability: bytes
     meter: ByteMeter
     rates: Rates
-    on_end: Callable[[Paid | Unpaid], None]
+    on_end: Callable[[BilledCall | Unpaid], None]
     data: bytes | None = None
     """The input; None once the caller has left."""
     limits: Limits | None = None
     run: BoughtRun | None = None
-    payer: Payer | None = None
+    payer: RunPayer | None = None
     ceiling: BoughtCeiling | None = None
     may_move: Callable[[], bool] = lambda: False
     """Whether the call could begin anew at another seller now."""
@@ -133,7 +133,7 @@ class Exchange:
     cancelled_at: float | None = None
     problem: Problem | None = None
     """Why this node has ended the call for its caller."""
-    end: Paid | Unpaid | None = None
+    end: BilledCall | Unpaid | None = None
     news: trio.Event = field(default_factory=trio.Event)
 
     @property
@@ -143,14 +143,14 @@ class Exchange:
 
 
 @dataclass(slots=True, eq=False)
-class Deal:
+class Supplier:
     """The tab at one seller, the total on `account` there, and the session."""
 
     tab: Tab
     account: Tab
     session: int | None = None
     is_ready: bool = False
-    exchanges: dict[int, Exchange] = field(default_factory=dict)
+    exchanges: dict[int, CallExchange] = field(default_factory=dict)
     delivered: dict[bytes, BoughtRun] = field(default_factory=dict)
     """The runs whose results the seller must keep until their programs have them."""
     used: float = field(default_factory=trio.current_time)

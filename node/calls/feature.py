@@ -1,24 +1,24 @@
 """Declares the feature `calls` to the node."""
 
-from node.calls import deals, debts, reserves, totals
+from node.calls import debts, reserves, suppliers, totals
 from node.calls.buyer import Buyer
 from node.calls.claims import Claims
 from node.calls.handlers import CallHandlers
 from node.calls.outlook import Outlook
-from node.calls.seller import Seller
+from node.calls.products import Products
+from node.calls.seller import CallSeller
 from node.calls.service import CallService
-from node.calls.wares import Wares
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.feature import Feature, Metric
 
 FEATURE = Feature(
     handlers=CallHandlers,
     per_node=(
-        Wire,
-        Wares,
+        CallWire,
+        Products,
         totals.Totals,
         debts.Debts,
-        Seller,
+        CallSeller,
         Claims,
         Buyer,
         reserves.Reserves,
@@ -27,13 +27,13 @@ FEATURE = Feature(
     ),
     works_light=True,
     files={
-        deals.RUNS_FILE: totals.FILE_BYTES_MAX,
+        suppliers.RUNS_FILE: totals.FILE_BYTES_MAX,
         debts.FILE: totals.FILE_BYTES_MAX,
         totals.NAME: totals.FILE_BYTES_MAX,
         reserves.FILE: reserves.FILE_BYTES_MAX,
     },
     on_cut={
-        deals.RUNS_FILE: "runs go on at their sellers, under any tab",
+        suppliers.RUNS_FILE: "runs go on at their sellers, under any tab",
         debts.FILE: debts.Debts,
         totals.NAME: totals.Totals,
         reserves.FILE: "names only sellers",

@@ -33,7 +33,7 @@ STORED_RETENTION_MS = 2 * RETENTION_MS
 _LENGTH_BYTES = 3
 
 
-class Header(msgspec.Struct, frozen=True, array_like=True):
+class KeptResultHeader(msgspec.Struct, frozen=True, array_like=True):
     buyer: Key
     run: RunId
     capability: Digest
@@ -89,7 +89,7 @@ class ResultStore:
             customer.runs[run.id] = run
             self._register(run)
 
-    def _read_headers(self) -> Iterator[Header]:
+    def _read_headers(self) -> Iterator[KeptResultHeader]:
         for path in sorted(self._folder.glob("[!.]*")):
             try:
                 with path.open("rb") as file:
@@ -145,7 +145,7 @@ class ResultStore:
         return self._folder / f"{run.customer.buyer.hex()}-{run.id.hex()}"
 
     def _write(self, run: SoldRun) -> None:
-        header = Header(
+        header = KeptResultHeader(
             buyer=run.customer.buyer,
             run=run.id,
             capability=run.capability,
@@ -176,8 +176,8 @@ def _compute_checksum(output: RunOutput) -> int:
     return checksum
 
 
-def _read_header(file: BinaryIO) -> Header:
-    return decode_record(file.read(int.from_bytes(file.read(_LENGTH_BYTES))), Header)
+def _read_header(file: BinaryIO) -> KeptResultHeader:
+    return decode_record(file.read(int.from_bytes(file.read(_LENGTH_BYTES))), KeptResultHeader)
 
 
 def _read_output(path: Path) -> RunOutput:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import trio
 
-from node.calls.wares import Wares
+from node.calls.products import Products
 from node.machine.beat import read_trio_ms
 from protocols.bounded import put_newest
 from protocols.calls.messages import WATCH_MS, Quote
@@ -23,19 +23,19 @@ class _Subscription:
 
 
 class LoadReports:
-    """Reports changes to subscribed buyers. `send_quote` takes a buyer and a ware's id."""
+    """Reports changes to subscribed buyers. `send_quote` takes a buyer and a product's id."""
 
-    def __init__(self, wares: Wares, send_quote: Callable[[bytes, bytes], object]) -> None:
-        self._wares = wares
+    def __init__(self, products: Products, send_quote: Callable[[bytes, bytes], object]) -> None:
+        self._products = products
         self._send_quote = send_quote
         self._subscriptions: dict[tuple[bytes, bytes], _Subscription] = {}
         self._changed = trio.Event()
-        wares.watch_own_quotes(self.note_change)
+        products.watch_own_quotes(self.note_change)
 
     def subscribe(self, buyer: bytes, quote: Quote) -> None:
         """Note a buyer's request, which got `quote`."""
-        if quote.load or self._wares.note_request(quote.capability, buyer):
-            own_quote = self._wares.get_own_quote(quote.capability)
+        if quote.load or self._products.note_request(quote.capability, buyer):
+            own_quote = self._products.get_own_quote(quote.capability)
             reported = quote.load.others if quote.load else own_quote
             subscription = _Subscription(read_trio_ms() + WATCH_MS, reported)
             put_newest(
@@ -54,12 +54,14 @@ class LoadReports:
 
     def _report(self) -> None:
         for (buyer, id_), subscription in list(self._subscriptions.items()):
-            model = self._wares.models.get(id_)
-            is_gone = model is None and not self._wares.has_pricer(id_)
+            model = self._products.models.get(id_)
+            is_gone = model is None and not self._products.has_pricer(id_)
             if is_gone or read_trio_ms() >= subscription.until_ms:
                 del self._subscriptions[buyer, id_]
                 continue
-            current = model.describe_load(buyer).others if model else self._wares.get_own_quote(id_)
+            current = (
+                model.describe_load(buyer).others if model else self._products.get_own_quote(id_)
+            )
             if current != subscription.reported:
                 subscription.reported = current
                 self._send_quote(buyer, id_)

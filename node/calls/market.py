@@ -1,7 +1,7 @@
 """Asks the sellers of a capability or a model whether they take calls now, and at which rates.
 
 A call is a request that goes straight to a seller, without an auction. A capability is a type of
-work. A seller's answer is its quote. `Market` holds the quotes for one capability or model, and
+work. A seller's answer is its quote. `CallMarket` holds the quotes for one capability or model, and
 `QuoteCollector` chooses whom to ask ("invites" them) and collects the answers.
 """
 
@@ -15,13 +15,13 @@ from econode.text.json_text import can_be_seen
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
 from node.calls.roles import Rater
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.direct_sellers import may_sell_directly
 from protocols.calls.messages import Ask, Quote
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 ASKED_MAX = 8
 """The most sellers that are asked for a quote at once."""
@@ -41,7 +41,7 @@ UNREACHED = "it cannot be reached, or takes no calls"
 
 
 @dataclass(slots=True, eq=False)
-class Market:
+class CallMarket:
     """The sellers of one capability or model, as this buyer knows them."""
 
     capability: bytes
@@ -52,7 +52,7 @@ class Market:
     """By seller, the id of its offer where that is not `capability`. Offers of one name and version
     compete although their descriptions, and so their ids, differ."""
     asked_max: int = ASKED_MAX
-    records: dict[bytes, SellerRecord] = field(default_factory=dict)
+    records: dict[bytes, CallExperience] = field(default_factory=dict)
     invited: list[bytes] = field(default_factory=list)
     waiting: set[bytes] = field(default_factory=set)
     """The sellers that were asked for a quote and have not answered."""
@@ -99,7 +99,7 @@ def replace_unprintable(text: str) -> str:
 class QuoteCollector:
     """Asks sellers for their quotes. It asks only those that the owner's settings allow."""
 
-    def __init__(self, node: NodeContext, wire: Wire, dial: Callable[[], None]) -> None:
+    def __init__(self, node: NodeContext, wire: CallWire, dial: Callable[[], None]) -> None:
         self._node = node
         self._wire = wire
         self._dial = dial
@@ -113,7 +113,7 @@ class QuoteCollector:
         for rater in self._raters:
             rater.note_outcome(seller, is_delivered, price)
 
-    def select_sellers(self, market: Market) -> None:
+    def select_sellers(self, market: CallMarket) -> None:
         """Choose the sellers to ask: the owner's machines, those in use, the cheapest, and some at
         random, so that a few cheap offers that never answer cannot hide all others."""
         now_ms = read_trio_ms()
@@ -148,7 +148,7 @@ class QuoteCollector:
                 if len(records) >= RECORDS_MAX and is_idle:
                     del records[seller]
         for seller in chosen:
-            records.setdefault(seller, SellerRecord(seller))
+            records.setdefault(seller, CallExperience(seller))
         market.invited = [*chosen, *barred]
         self.update_scores(market)
         market.waiting = set(chosen)
@@ -156,7 +156,7 @@ class QuoteCollector:
         market.is_asking = market.is_deciding = True
         self._dial()
 
-    def update_scores(self, market: Market) -> None:
+    def update_scores(self, market: CallMarket) -> None:
         """Renew the reputation in the records. Call this before a choice: quotes can be older
         than a report of wrong work."""
         for rater in self._raters:
@@ -173,7 +173,7 @@ class QuoteCollector:
             return False
         return seller != self._node.key.public and may_sell_directly(self._node.main, seller)
 
-    async def collect_quotes(self, market: Market) -> None:
+    async def collect_quotes(self, market: CallMarket) -> None:
         """Ask the invited sellers as they become reachable, until all answer or time is up."""
         unasked = set(market.waiting)
         first_quote_at = None

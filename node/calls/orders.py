@@ -1,18 +1,18 @@
-"""The `Order` for a direct call, and the `Receipt` that the `Buyer` returns for it."""
+"""The `CallOrder` for a direct call, and the `CallReceipt` that the `Buyer` returns for it."""
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 from econode.outcomes import REJECTED
-from node.calls.exchanges import BoughtRun, Paid, Unpaid
-from node.calls.payer import Payer
+from node.calls.exchanges import BilledCall, BoughtRun, Unpaid
+from node.calls.payer import RunPayer
 from node.calls.ranking import CallRanking
 from node.problem import Problem
 from protocols.calls import routing
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import Rates
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 Deliver = Callable[[list[bytes]], Awaitable[None]]
 """A callback that takes output as it arrives. Once output is delivered, the call cannot move to
@@ -25,7 +25,7 @@ def explain_rejection(end: Unpaid) -> Problem:
 
 
 @dataclass(slots=True)
-class Order:
+class CallOrder:
     """One call to make: its input, its possible sellers, and the caller's callbacks."""
 
     capability: bytes
@@ -39,7 +39,7 @@ class Order:
     accept them.
     """
     choose: Callable[
-        [Sequence[tuple[SellerRecord, int]], int, bytes | None], SellerRecord | None
+        [Sequence[tuple[CallExperience, int]], int, bytes | None], CallExperience | None
     ] = routing.choose
     ranking: CallRanking | None = None
     """If given, the buyer's ratings decide among which sellers `choose` chooses."""
@@ -47,7 +47,7 @@ class Order:
     """The kind of work whose agreed price holds; empty if the caller has checked that."""
     seller: bytes | None = None
     """The only seller that may get the call. If it fails, the call fails."""
-    on_paid: Callable[[Paid], None] = lambda _: None
+    on_paid: Callable[[BilledCall], None] = lambda _: None
     """Receives the bill, even for a cancelled call."""
     on_part_paid: Callable[[int], None] = lambda _: None
     """Receives the millionths of a credit that were paid for an answer which then broke off."""
@@ -69,7 +69,7 @@ class Order:
     """The number of cores whose time the call pays for."""
     rates: Rates | None = None
     """The rates of an awarded bid, which replace the posted ones."""
-    payer: Payer | None = None
+    payer: RunPayer | None = None
     """If given, it already holds the call's highest price, and the caller releases it."""
     run: BoughtRun | None = None
     """If given, the call is paid as it runs. The caller must pass it to `BoughtRuns.finish`."""
@@ -83,9 +83,9 @@ class Order:
 
 
 @dataclass(frozen=True, slots=True)
-class Receipt:
+class CallReceipt:
     """A successful call. `pieces` is the output that was not passed to a `Deliver` callback."""
 
     seller: bytes
-    paid: Paid
+    paid: BilledCall
     pieces: list[bytes]

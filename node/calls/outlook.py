@@ -9,15 +9,15 @@ from node.calls.buyer import Buyer
 from node.calls.debts import Debts
 from node.calls.listings.service import Listings
 from node.calls.reserves import Reserves
-from node.calls.seller import Seller
+from node.calls.seller import CallSeller
 from node.calls.totals import Totals
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.schemas.status import Prepaid, RunsAt, SellerOutlook
-from protocols.calls.messages import ANY_WARE
+from protocols.calls.messages import ANY_PRODUCT
 from protocols.calls.rates import MICRO, Rates, round_up
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 _ASK_SECONDS = 2.0
 
@@ -29,15 +29,15 @@ class Outlook:
         self._node = node
         self._buyer = node.services[Buyer]
         self._debts = node.services[Debts]
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
 
     async def run(self) -> None:
         while True:
             await await_beat(_ASK_SECONDS)
             if not self._debts.is_committee_unreachable:
-                self._buyer.markets.pop(ANY_WARE, None)
-            elif self._buyer.deals.nursery is not None:
-                market = self._buyer.get_market(ANY_WARE, "any work", self._list_sellers)
+                self._buyer.markets.pop(ANY_PRODUCT, None)
+            elif self._buyer.suppliers.nursery is not None:
+                market = self._buyer.get_market(ANY_PRODUCT, "any work", self._list_sellers)
                 self._buyer.finder.request_quotes(market)
 
     def _list_sellers(self) -> list[bytes]:
@@ -56,32 +56,38 @@ class Outlook:
         prepaid = replace(
             self._node.services[Reserves].describe(),
             runs=tuple(self._list_runs()),
-            selling=sum(run.work is not None for run in self._node.services[Seller].list_runs()),
+            selling=sum(
+                run.work is not None for run in self._node.services[CallSeller].list_runs()
+            ),
             owes=sum(round_up(account.owed) for account in unsettled if account.buyer == me),
             is_owed=sum(round_up(account.owed) for account in unsettled if account.seller == me),
         )
         if not prepaid.committee_unreachable:
             return prepaid
-        market = self._buyer.markets.get(ANY_WARE)
+        market = self._buyer.markets.get(ANY_PRODUCT)
         records = [market.records[seller] for seller in market.invited] if market else []
         return replace(prepaid, outlook=tuple(map(self._describe_seller, records)))
 
     def _list_runs(self) -> Iterator[RunsAt]:
-        for seller, deal in self._buyer.deals.all.items():
+        for seller, supplier in self._buyer.suppliers.all.items():
             runs = [
                 exchange
-                for exchange in deal.exchanges.values()
+                for exchange in supplier.exchanges.values()
                 if exchange.run and exchange.cancelled_at is None
             ]
             if runs:
                 frozen = sum(exchange.frozen is not None for exchange in runs)
                 finished = sum(exchange.run.has_ended for exchange in runs if exchange.run)
                 yield RunsAt(
-                    compute_peer_id(seller), len(runs) - finished, frozen, finished, deal.is_ready
+                    compute_peer_id(seller),
+                    len(runs) - finished,
+                    frozen,
+                    finished,
+                    supplier.is_ready,
                 )
 
-    def _describe_seller(self, record: SellerRecord) -> SellerOutlook:
-        tab = self._buyer.deals.get(record.seller).tab
+    def _describe_seller(self, record: CallExperience) -> SellerOutlook:
+        tab = self._buyer.suppliers.get(record.seller).tab
         is_expired = self._node.services[Totals].is_expired(tab.terms.buyer, record.seller)
         prepaid = 0 if is_expired else max(0, tab.unspent_micro)
         slots = (record.quote and record.quote.slots) or 0
@@ -97,7 +103,7 @@ class Outlook:
             peer, prepaid // MICRO, tab.credit // MICRO, slots, seconds, obstacle, is_free
         )
 
-    def _find_obstacle(self, record: SellerRecord) -> str:
+    def _find_obstacle(self, record: CallExperience) -> str:
         if not self._wire.can_reach(record.seller):
             return "it is not connected"
         if record.quote is None:

@@ -5,20 +5,25 @@ from node.grants.purse import Asker
 from node.machine.clock import read_clock_ms
 from node.problem import Problem
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.calls.allowance import Fund
 
 _COMMAND_PARTS = 4
 
 
-class Payer:
+class RunPayer:
     """Reserves and pays the cost of one run.
 
     `asker` is the API token that pays, or None for the owner. `seller` is a PeerId.
     """
 
     def __init__(
-        self, spending: Spending, jobs: Jobs, asker: Asker | None, job: Job | None, seller: str
+        self,
+        spending: Spending,
+        jobs: Jobs,
+        asker: Asker | None,
+        job: TrackedJob | None,
+        seller: str,
     ) -> None:
         self._spending = spending
         self._jobs = jobs
@@ -52,7 +57,7 @@ class Payer:
             funds.append(Fund(available, self.reserved_micro, parts))
         return funds
 
-    def may_get_more(self, spenders: list[Payer]) -> bool:
+    def may_get_more(self, spenders: list[RunPayer]) -> bool:
         """Whether tasks, or the runs of `spenders`, may yet release credits of the same funds."""
         if self.job is not None and (self.job.open or self.job.turn.locked()):
             return True

@@ -9,7 +9,7 @@ import trio
 
 from econode.errors import MORE_CREDITS
 from identity.errors import EconodeError
-from node.calls.deals import Deals
+from node.calls.suppliers import Suppliers
 from node.calls.totals import Totals
 from node.grants.purse import ASKER
 from node.place import NodeContext, Place
@@ -55,7 +55,7 @@ class _Payment:
 
 
 @dataclass(slots=True)
-class Demand:
+class PackDemand:
     """The direct packs (batches of function calls) that are admitted for one seller.
 
     `held` is the most that they may cost, in millionths of a credit. `slots` is the number of packs
@@ -70,12 +70,12 @@ class Demand:
 class Prepayments:
     """Makes prepayments in the background, at most one at a time for each seller."""
 
-    def __init__(self, node: NodeContext, deals: Deals) -> None:
+    def __init__(self, node: NodeContext, suppliers: Suppliers) -> None:
         self._node = node
-        self._deals = deals
+        self._suppliers = suppliers
         self._totals = node.services[Totals]
         self._payments: dict[bytes, _Payment] = {}
-        self.demands: dict[bytes, Demand] = {}
+        self.demands: dict[bytes, PackDemand] = {}
         """By seller with packs under way. The feature `functions` keeps it up to date."""
         self._exempt_covers: dict[bytes, tuple[int, int]] = {}
         node.services.share(self)
@@ -121,7 +121,7 @@ class Prepayments:
             nursery.start_soon(self._pay_and_begin_session, seller)
         return None
 
-    def _find_demand(self, tab: Tab, price_max: int) -> Demand | None:
+    def _find_demand(self, tab: Tab, price_max: int) -> PackDemand | None:
         """The demand of a seller's packs, or that of its answers with a ceiling and one more call,
         whichever is higher. Each such answer counts as a slot."""
         seller = tab.terms.seller
@@ -129,18 +129,18 @@ class Prepayments:
         needed = tab.reserved + price_max
         if not tab.has_answered or needed <= max(tab.unspent_micro, packs.held if packs else 0):
             return packs
-        deals = self._deals.all.values()
+        suppliers = self._suppliers.all.values()
         sellers = [
             exchange.seller
-            for deal in deals
-            for exchange in deal.exchanges.values()
+            for supplier in suppliers
+            for exchange in supplier.exchanges.values()
             if exchange.ceiling
         ]
         if seller not in sellers:
             return packs
-        return Demand(sellers.count(seller) + 1, len(sellers) + 1, needed)
+        return PackDemand(sellers.count(seller) + 1, len(sellers) + 1, needed)
 
-    def compute_cover_limit(self, tab: Tab, demand: Demand) -> int:
+    def compute_cover_limit(self, tab: Tab, demand: PackDemand) -> int:
         """The most unspent credits to which a tab may be filled for packs.
 
         The sellers share the account's credits and the owner's limit in proportion to their slots.
@@ -166,7 +166,7 @@ class Prepayments:
             ceiling *= min(demand.slots, SLOTS_MAX)
         return min(seller_share, possible, ceiling)
 
-    def _plan_for_packs(self, tab: Tab, demand: Demand) -> int:
+    def _plan_for_packs(self, tab: Tab, demand: PackDemand) -> int:
         """The credits to add so that a tab covers its packs, and half as many again."""
         if not self._node.main.committee.rules.escrowed_tabs:  # unused cover would not return
             return 0
@@ -195,7 +195,7 @@ class Prepayments:
         this node's copy of the committee's log must not be missing an earlier prepayment.
         """
         is_paying = any(payment.problem is None for payment in self._payments.values())
-        return not is_paying and not self._is_stale(self._deals.get(seller).tab)
+        return not is_paying and not self._is_stale(self._suppliers.get(seller).tab)
 
     async def fund(self, seller: bytes, credits: int) -> bool:
         """Prepay credits into a seller's tab in advance, while no call needs them. Call this only
@@ -203,11 +203,11 @@ class Prepayments:
         """
         payment = self._payments[seller] = _Payment(credits)
         await self._submit_payment(seller)
-        tab = self._deals.get(seller).tab
+        tab = self._suppliers.get(seller).tab
         if tab.cover and not tab.signed:  # `Totals` lists only tabs with a signed total
             cover = self._totals.read_cover(tab.terms.buyer, seller)
             self._totals.put(tab.terms, tab.begin(cover.claimed, cover.escrowed))
-        self._deals.wake()
+        self._suppliers.wake()
         return payment.problem is None
 
     def _is_stale(self, tab: Tab) -> bool:
@@ -220,7 +220,7 @@ class Prepayments:
         this buyer has lost its signed total."""
         cover = self._totals.read_cover(self._node.key.public, seller)
         unclaimed = cover.credits - round_up(cover.claimed)
-        return max(0, min(self._deals.get(seller).tab.unspent, unclaimed))
+        return max(0, min(self._suppliers.get(seller).tab.unspent, unclaimed))
 
     def _choose_amount(self, tab: Tab, shortfall: int, wanted: int) -> int:
         """Choose how many credits to prepay: at least `shortfall`, which the call needs, and up to
@@ -255,8 +255,8 @@ class Prepayments:
 
     async def _pay_and_begin_session(self, seller: bytes) -> None:
         await self._submit_payment(seller)
-        self._deals.begin(self._deals.get(seller))
-        self._deals.wake()
+        self._suppliers.begin(self._suppliers.get(seller))
+        self._suppliers.wake()
 
     async def _submit_payment(self, seller: bytes) -> None:
         ASKER.set(None)  # API tokens are charged for their calls, not for prepayments

@@ -13,10 +13,10 @@ from node.agents.ranking.book import CALL_PREFIX, RatingBook, get_grant_id, make
 from node.agents.ranking.store import RatedPurchase
 from node.agents.work.hirers import HIRER
 from node.machine.clock import read_clock_ms
-from protocols.agents.ranking.choice import Choice
-from protocols.calls.routing import SellerRecord
+from protocols.agents.ranking.choice import SellerChoice
+from protocols.calls.routing import CallExperience
 
-Priced = list[tuple[SellerRecord, int]]
+Priced = list[tuple[CallExperience, int]]
 
 
 def make_call_id() -> str:
@@ -42,8 +42,8 @@ class CallRanking:
         self._capability = capability
         self._wishes = wishes
         self._demand = make_demand(1, wishes.will_judge, wishes.wrong_cost)
-        self._choice: Choice | None = None
-        self._passed_over: Choice | None = None
+        self._choice: SellerChoice | None = None
+        self._passed_over: SellerChoice | None = None
         """The first choice, if its seller was not ready for the call."""
         self._rivals: list[bytes] = list(wishes.tried)
         self._needs_good_seller = bool(wishes.tried)
@@ -115,12 +115,12 @@ class CallRanking:
         )
         self._book.put(self._wishes.id, purchase)
 
-    def _choose(self, priced: Priced) -> Choice:
+    def _choose(self, priced: Priced) -> SellerChoice:
         prices = {record.seller: price for record, price in priced}
         return self._book.rank(self._capability).choose(prices, self._demand)
 
 
-def _select_invited(priced: Priced, choice: Choice) -> Priced:
+def _select_invited(priced: Priced, choice: SellerChoice) -> Priced:
     """The invited sellers. Where ratings count, the cheapest go first as long as they have room:
     the routing would prefer a well-known seller, and so deny a cheaper newcomer its trial."""
     invited = {each.seller for each in choice.invited}

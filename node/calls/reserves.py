@@ -23,7 +23,7 @@ from node.problem import Problem
 from node.schemas.status import Prepaid
 from node.services.trading import describe_trading
 from protocols.bounded import put_newest
-from protocols.calls.reserves import Funds, TabBalance, plan_reserves
+from protocols.calls.reserves import BuyerFunds, TabBalance, plan_reserves
 from protocols.ledger.tabs.rules import ACCOUNT_TABS_MAX
 
 FILE = "recent-sellers.json"
@@ -110,14 +110,14 @@ class Reserves:
 
     def _note_calls(self) -> None:
         """Record the sellers that have billed a call since the last poll, and forget old ones."""
-        deals = self._buyer.deals.all
+        suppliers = self._buyer.suppliers.all
         used_ms = self._last_used_ms
-        if not deals and not used_ms:
+        if not suppliers and not used_ms:
             return
         now_ms = self._node.main.estimate_agreed_ms()
-        for seller, deal in deals.items():
-            counted = deal.tab.terms.tab, deal.tab.calls
-            if deal.tab.calls and counted != self._call_counts.get(seller):
+        for seller, supplier in suppliers.items():
+            counted = supplier.tab.terms.tab, supplier.tab.calls
+            if supplier.tab.calls and counted != self._call_counts.get(seller):
                 put_newest(self._call_counts, seller, counted, ACCOUNT_TABS_MAX)
                 if abs(now_ms - used_ms.get(seller, 0)) >= _PRECISION_MS:
                     put_newest(used_ms, seller, now_ms, SELLERS_MAX)
@@ -175,7 +175,7 @@ class Reserves:
         ]
         free = state.stake.get(me, "free")
         fee = state.parameters.operation_fee
-        plan = plan_reserves(recent, tabs, Funds(free, self._prepayments.read_limit(), fee))
+        plan = plan_reserves(recent, tabs, BuyerFunds(free, self._prepayments.read_limit(), fee))
         for seller, credits in plan.items():
             paused_until, _ = self._backoffs.get(seller, (0.0, 0.0))
             is_paused = trio.current_time() < paused_until

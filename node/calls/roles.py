@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 
-from crdt.direct_reputation import Verdict
+from crdt.direct_reputation import DirectVerdict
 from protocols.calls.messages import Quote
 
 
@@ -24,4 +24,4 @@ class Rater(ABC):
     def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None: ...
 
     @abstractmethod
-    def read_verdict(self, seller: bytes) -> Verdict: ...
+    def read_verdict(self, seller: bytes) -> DirectVerdict: ...

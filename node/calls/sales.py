@@ -11,9 +11,9 @@ import trio
 
 from crdt.facts.tasks import FileRef
 from econode.exec.formats.states import NEXT_STATES, RunState
+from node.calls.products import CallFailed, CallWork
 from node.calls.run_output import RunOutput
 from node.calls.sold_ceiling import SoldCeiling
-from node.calls.wares import CallFailed, Work
 from node.logger.lines import about
 from protocols.calls.messages import Frozen
 from protocols.calls.metering import Limits
@@ -24,7 +24,7 @@ logger = logging.getLogger("econode.calls")
 
 
 @dataclass(slots=True, eq=False)
-class Session:
+class BuyerSession:
     """One session with a buyer. `account` is its total on account, if it can pay that way."""
 
     number: int
@@ -39,11 +39,11 @@ class Session:
 
 
 @dataclass(slots=True, eq=False)
-class Follower:
+class RunCursor:
     """A run's state in the present session. `offset` is the next byte of output to send, or None
     while the buyer wants none."""
 
-    session: Session
+    session: BuyerSession
     call: int
     offset: int | None
     charged: int = 0
@@ -59,7 +59,7 @@ class Follower:
 class SoldRun:
     """One call at this seller: its terms, input, output and billing.
 
-    It is QUEUED while it waits for cover, and RUNNING once its ware has it. It has `work` from
+    It is QUEUED while it waits for cover, and RUNNING once its product has it. It has `work` from
     QUEUED until ENDED, and `ended_ms` from then on. Its customer lists it until it is RELEASED.
     """
 
@@ -78,7 +78,7 @@ class SoldRun:
     limit_ms: int = 0
     """The run's time limit; 0 unless it is paid as it runs."""
     ceiling: SoldCeiling | None = None
-    follower: Follower | None = None
+    follower: RunCursor | None = None
     detached_at: float = 0.0
     """When the run last lost its follower."""
     is_in_window: bool = True
@@ -86,7 +86,7 @@ class SoldRun:
 
     pieces: list[bytes] = field(default_factory=list)
     input_bytes: int = 0
-    work: Work | None = None
+    work: CallWork | None = None
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     is_announced: bool = False
     is_cancelled: bool = False
@@ -164,7 +164,7 @@ class Customer:
 
     buyer: bytes
     till: SellerTab | None = None
-    session: Session | None = None
+    session: BuyerSession | None = None
     has_account: bool = False
     runs: dict[bytes, SoldRun] = field(default_factory=dict)
     input_bytes: int = 0

@@ -1,8 +1,8 @@
 """Finds the seller for a direct call: one that the buyer can afford, and that is ready for it.
 
 A seller is ready once it has a session with this buyer, and enough cover (prepaid credits) for the
-call. A `SellerRecord` holds this buyer's experience with one seller. Prices are in millionths of a
-credit.
+call. A `CallExperience` holds this buyer's experience with one seller. Prices are in millionths of
+a credit.
 """
 
 from abc import ABC, abstractmethod
@@ -14,14 +14,14 @@ import trio
 
 from econode.text.quantities import format_count
 from identity.keys import compute_peer_id
-from node.calls.deals import PING_SECONDS, Deals
 from node.calls.debts import Debts
-from node.calls.exchanges import Deal
-from node.calls.market import FRESH_SECONDS, UNREACHED, Market, QuoteCollector
-from node.calls.orders import Order
+from node.calls.exchanges import Supplier
+from node.calls.market import FRESH_SECONDS, UNREACHED, CallMarket, QuoteCollector
+from node.calls.orders import CallOrder
 from node.calls.prepayments import ORDER_SECONDS_MAX, Prepayments
 from node.calls.spending import Spending
-from node.calls.wire import Wire
+from node.calls.suppliers import PING_SECONDS, Suppliers
+from node.calls.wire import CallWire
 from node.grants.purse import Asker
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
@@ -33,7 +33,7 @@ from protocols.calls import routing
 from protocols.calls.limits import fit_limits, plan_initial_ceiling
 from protocols.calls.metering import ByteMeter, Limits, TokenMeter
 from protocols.calls.rates import MICRO, Rates, compute_max_price, round_up
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 CONVERSATIONS_MAX = 16_384
 TRIES_PER_SELLER = 2
@@ -42,11 +42,11 @@ _REQUOTE_SECONDS = 0.5
 
 
 @dataclass(slots=True)
-class Search:
+class SellerSearch:
     """The state of one call's search for a seller."""
 
-    order: Order
-    market: Market
+    order: CallOrder
+    market: CallMarket
     asker: Asker | None
     meter: ByteMeter
     started_at: float = field(default_factory=trio.current_time)
@@ -69,7 +69,7 @@ class Search:
     """The time since which this call has waited for a session or cover at the best seller. It is
     reset while other calls are under way there.
     """
-    rejected: tuple[SellerRecord, Problem] | None = None
+    rejected: tuple[CallExperience, Problem] | None = None
     """The first seller that rejected the input, and the error for the caller. A rejection is
     unsigned and costs the seller nothing, so a second seller is asked before it is believed.
     """
@@ -88,7 +88,7 @@ class Search:
     _began_ms: int = field(default_factory=read_trio_ms)
     _variant_meter: ByteMeter | None = None
 
-    def choose_input(self, record: SellerRecord) -> tuple[bytes, ByteMeter]:
+    def choose_input(self, record: CallExperience) -> tuple[bytes, ByteMeter]:
         """The input that a seller gets, and the meter by which to price it."""
         preferred = self.order.preferred if self.gets_preferred(record) else None
         variant = self.order.message or preferred
@@ -97,11 +97,11 @@ class Search:
         self._variant_meter = self._variant_meter or self.order.make_meter(variant)
         return variant, self._variant_meter
 
-    def gets_preferred(self, record: SellerRecord) -> bool:
+    def gets_preferred(self, record: CallExperience) -> bool:
         is_plain = record.seller in self.plain or self._began_ms < record.plain_until_ms
         return self.order.preferred is not None and not is_plain
 
-    def price(self, record: SellerRecord, rates: Rates, budget: int) -> int:
+    def price(self, record: CallExperience, rates: Rates, budget: int) -> int:
         """The most that the call may cost at a seller. A model's token limits are chosen to keep
         the price within `budget` where possible. If the payment can grow with the answer, this is
         only the first ceiling."""
@@ -120,8 +120,8 @@ class Search:
         return price_max
 
     def price_for_comparison(
-        self, priced: list[tuple[SellerRecord, int]]
-    ) -> list[tuple[SellerRecord, int]]:
+        self, priced: list[tuple[CallExperience, int]]
+    ) -> list[tuple[CallExperience, int]]:
         """Price the call again at each seller, without token limits, to compare the sellers. With
         limits that are fitted to the budget, an expensive seller would seem as cheap as any other.
         """
@@ -136,9 +136,9 @@ class AwardListener(ABC):
     @abstractmethod
     def note_award(
         self,
-        search: Search,
-        winner: SellerRecord,
-        priced: list[tuple[SellerRecord, int]],
+        search: SellerSearch,
+        winner: CallExperience,
+        priced: list[tuple[CallExperience, int]],
         is_familiar: bool,
     ) -> None:
         """Hear which of the `priced` sellers gets a call. `is_familiar`: the winner has served the
@@ -151,14 +151,14 @@ class SellerFinder:
     def __init__(
         self,
         node: NodeContext,
-        deals: Deals,
+        suppliers: Suppliers,
         prepayments: Prepayments,
         collector: QuoteCollector,
         spending: Spending,
     ) -> None:
         self._node = node
-        self._wire = node.services[Wire]
-        self._deals = deals
+        self._wire = node.services[CallWire]
+        self._suppliers = suppliers
         self._prepayments = prepayments
         self._collector = collector
         self._spending = spending
@@ -167,10 +167,10 @@ class SellerFinder:
         self._conversations: dict[bytes, bytes] = {}
         """The seller that last answered in each conversation."""
 
-    def request_quotes(self, market: Market) -> None:
+    def request_quotes(self, market: CallMarket) -> None:
         """Ask the market's sellers for quotes in the background, unless that is under way."""
         if not market.is_asking:
-            nursery = self._deals.require_nursery()
+            nursery = self._suppliers.require_nursery()
             self._collector.select_sellers(market)
             nursery.start_soon(self._collector.collect_quotes, market)
 
@@ -178,13 +178,13 @@ class SellerFinder:
         if conversation is not None:
             put_newest(self._conversations, conversation, seller, CONVERSATIONS_MAX)
 
-    def has_other_seller(self, search: Search) -> bool:
+    def has_other_seller(self, search: SellerSearch) -> bool:
         expects_quote = any(map(self._wire.can_reach, search.market.waiting - search.tries.keys()))
         return expects_quote or bool(self._list_priced(search, read_trio_ms()))
 
-    async def find_seller(self, search: Search) -> tuple[Deal, SellerRecord, int]:
+    async def find_seller(self, search: SellerSearch) -> tuple[Supplier, CallExperience, int]:
         """Wait for a seller with a session and enough cover, and reserve the API token's credits.
-        Returns the deal, the seller's record, and the most that the call may cost."""
+        Returns the supplier, the seller's record, and the most that the call may cost."""
         market = search.market
         if trio.current_time() - market.asked_at > FRESH_SECONDS:
             self.request_quotes(market)
@@ -194,7 +194,7 @@ class SellerFinder:
                 await market.lot.park()
         return choice
 
-    def _choose(self, search: Search) -> tuple[Deal, SellerRecord, int] | None:
+    def _choose(self, search: SellerSearch) -> tuple[Supplier, CallExperience, int] | None:
         market = search.market
         now_ms = read_trio_ms()
         priced = self._list_priced(search, now_ms)
@@ -225,21 +225,21 @@ class SellerFinder:
         reserve = partial(self._spending.reserve, grows=record.seller in search.budgets)
         if not (search.order.payer or reserve(search.asker, prices[record.seller])):
             return None
-        deal = self._deals.all[record.seller]
+        supplier = self._suppliers.all[record.seller]
         price_max = prices[record.seller]
         search.uncovered_since = None
-        needs_cover = not (deal.tab.credit or self._is_free(record))
-        if self._deals.nursery and needs_cover and self._wire.can_reach(record.seller):
-            self._prepayments.cover(deal.tab, price_max, self._deals.nursery)
+        needs_cover = not (supplier.tab.credit or self._is_free(record))
+        if self._suppliers.nursery and needs_cover and self._wire.can_reach(record.seller):
+            self._prepayments.cover(supplier.tab, price_max, self._suppliers.nursery)
         if search.order.work and record.rates:
             self._prices.note_purchase(record.seller, search.order.work, price_call(record.rates))
         if ranking is not None:
             ranking.note_awarded(record.seller)
         for listener in self._listeners:
             listener.note_award(search, record, priced, record.seller == previous_seller)
-        return deal, record, price_max
+        return supplier, record, price_max
 
-    def _list_priced(self, search: Search, now_ms: int) -> list[tuple[SellerRecord, int]]:
+    def _list_priced(self, search: SellerSearch, now_ms: int) -> list[tuple[CallExperience, int]]:
         """The sellers that may get the call, each with the most that it would cost there."""
         order = search.order
         eligible = []
@@ -279,7 +279,7 @@ class SellerFinder:
             )
         return affordable
 
-    def _judge_price(self, search: Search, record: SellerRecord) -> str:
+    def _judge_price(self, search: SellerSearch, record: CallExperience) -> str:
         assert record.rates is not None
         seller, work = record.seller, search.order.work
         objection = work and self._prices.find_objection(seller, work, price_call(record.rates))
@@ -287,15 +287,15 @@ class SellerFinder:
             search.dear_seller = seller
         return objection
 
-    def _is_free(self, record: SellerRecord) -> bool:
+    def _is_free(self, record: CallExperience) -> bool:
         """Whether the seller is one of the owner's machines, and needs no tab for these calls."""
         return record.seller in self._node.own_machines and record.rates == Rates(0, 0, 0)
 
-    def _is_ready(self, record: SellerRecord, price_max: int) -> bool:
-        deal = self._deals.get(record.seller)
-        return deal.is_ready and deal.tab.covers(price_max)
+    def _is_ready(self, record: CallExperience, price_max: int) -> bool:
+        supplier = self._suppliers.get(record.seller)
+        return supplier.is_ready and supplier.tab.covers(price_max)
 
-    def _wait_or_refuse(self, search: Search) -> None:
+    def _wait_or_refuse(self, search: SellerSearch) -> None:
         """Handle a call with no seller left: raise Problem, unless quotes may still arrive."""
         market = search.market
         seller = search.order.seller
@@ -335,11 +335,11 @@ class SellerFinder:
 
     def _prepare_seller(
         self,
-        search: Search,
-        record: SellerRecord,
+        search: SellerSearch,
+        record: CallExperience,
         price_max: int,
-        ready: list[tuple[SellerRecord, int]],
-    ) -> list[tuple[SellerRecord, int]]:
+        ready: list[tuple[CallExperience, int]],
+    ) -> list[tuple[CallExperience, int]]:
         """Start getting a session and enough cover at the best seller, `record`, which is not ready
         for the call.
 
@@ -347,27 +347,29 @@ class SellerFinder:
         take the call meanwhile; an empty list makes the call wait. Raises Problem if waiting cannot
         help.
         """
-        deal = self._deals.get(record.seller)
+        supplier = self._suppliers.get(record.seller)
         problem = None
         now = trio.current_time()
-        if deal.exchanges and not self._wire.can_reach(record.seller):
+        if supplier.exchanges and not self._wire.can_reach(record.seller):
             record.rates = None
             record.note = UNREACHED
-        elif (deal.tab.cover or deal.tab.credit) and not deal.is_ready:
-            self._deals.begin(deal)  # first, since the seller may know of a higher total
+        elif (supplier.tab.cover or supplier.tab.credit) and not supplier.is_ready:
+            self._suppliers.begin(supplier)  # first, since the seller may know of a higher total
         elif record.seller in search.market.waiting:
             pass  # wait for its new quote before locking credits for a long time
         elif not self._wire.can_reach(record.seller):
             record.rates = None
             record.note = UNREACHED
         elif self._is_free(record):
-            self._deals.begin(deal, is_free=True)
+            self._suppliers.begin(supplier, is_free=True)
         elif self._node.services[Debts].is_committee_unreachable:
             if now - search.market.asked_at > 2 * _REQUOTE_SECONDS:
                 self.request_quotes(search.market)  # the seller may work on account by now
         else:
-            problem = self._prepayments.cover(deal.tab, price_max, self._deals.require_nursery())
-        if search.uncovered_since is None or deal.exchanges:
+            problem = self._prepayments.cover(
+                supplier.tab, price_max, self._suppliers.require_nursery()
+            )
+        if search.uncovered_since is None or supplier.exchanges:
             search.uncovered_since = now
         waited_s = now - search.uncovered_since
         if problem is None and waited_s > ORDER_SECONDS_MAX:
@@ -379,12 +381,13 @@ class SellerFinder:
         if problem is None and waited_s < PING_SECONDS:
             price_limit = routing.SPREAD_FACTOR * price_max
             similar = [(rival, price) for rival, price in ready if price <= price_limit]
-            return similar if deal.exchanges else []
+            return similar if supplier.exchanges else []
         others = [
-            self._deals.get(rival.seller) for rival, _ in self._list_priced(search, read_trio_ms())
+            self._suppliers.get(rival.seller)
+            for rival, _ in self._list_priced(search, read_trio_ms())
         ]
         for other in others:  # they may have cover left
-            self._deals.begin(other)
+            self._suppliers.begin(other)
         if (
             problem
             and not ready

@@ -2,7 +2,7 @@
 
 A buyer begins a session, sends calls in it, and pays each bill by signing a new total of its tab
 (a payment channel). A window is the number of calls that one buyer may have running or unpaid. A
-ware is a capability or model on sale.
+product is a capability or model on sale.
 """
 
 from collections.abc import Iterator
@@ -17,14 +17,14 @@ from identity.keys import compute_peer_id
 from node.calls.billing import UNSIGNED_MS_MAX, Billing
 from node.calls.debts import Debts
 from node.calls.load_reports import LoadReports
-from node.calls.sales import Customer, Follower, Session, SoldRun
+from node.calls.products import CallFailed, Product, Products
+from node.calls.sales import BuyerSession, Customer, RunCursor, SoldRun
 from node.calls.sold_ceiling import SoldCeiling
 from node.calls.sold_runs import SoldRuns
 from node.calls.sold_upkeep import Upkeep
 from node.calls.stored_calls import StoredCalls
 from node.calls.totals import Totals
-from node.calls.wares import CallFailed, Ware, Wares
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext
 from node.service_set import Sample
@@ -34,7 +34,7 @@ from protocols.calls.messages import PIECE_BYTES_MAX, RUNS_MAX
 from protocols.calls.metering import BODY_BYTES_MAX
 from protocols.calls.rates import MICRO
 from protocols.calls.selling import choose_window
-from protocols.calls.tabs import Terms, verify_total
+from protocols.calls.tabs import TabTerms, verify_total
 from protocols.ledger.tabs.rules import GRACE_MS
 
 POLL_SECONDS = 1.0
@@ -58,15 +58,15 @@ def _exceeds_memory_limit(buyer_bytes: int, total_bytes: int) -> bool:
     return buyer_bytes > buyer_bytes_max or total_bytes > INPUT_BYTES_HELD_MAX
 
 
-class Seller:
+class CallSeller:
     """Serves calls, which are paid in the network's first committee."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._me = node.key.public
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._wire.seller = self
-        self._wares = node.services[Wares]
+        self._products = node.services[Products]
         self._totals = node.services[Totals]
         self._debts = node.services[Debts]
         self.customers: dict[bytes, Customer] = {}
@@ -74,7 +74,7 @@ class Seller:
         self._runs = SoldRuns(node, self.billing)
         self._upkeep = Upkeep(self._runs, self.billing, self._has_queue)
         self.stored_calls = StoredCalls(self.customers, self._runs, self.billing)
-        self.load_reports = LoadReports(self._wares, self._send_quote)
+        self.load_reports = LoadReports(self._products, self._send_quote)
         self._is_running = self._is_stopping = False
 
     async def load(self) -> None:
@@ -205,7 +205,7 @@ class Seller:
             self._wire.send(peer, messages.Gone(message.session, "lost"))
 
     def _handle_in_session(
-        self, customer: Customer, session: Session, message: messages.ToSeller
+        self, customer: Customer, session: BuyerSession, message: messages.ToSeller
     ) -> None:
         match message:
             case messages.Call():
@@ -225,7 +225,7 @@ class Seller:
     def on_away(self, peer: bytes) -> None:
         self._end_session(peer)
 
-    def _answer_ping(self, customer: Customer, session: Session) -> None:
+    def _answer_ping(self, customer: Customer, session: BuyerSession) -> None:
         session.answered_at = trio.current_time()
         self._wire.send(customer.buyer, messages.Ready(session.number))
 
@@ -243,7 +243,7 @@ class Seller:
 
     # --- quotes -------------------------------------------------------------------------------
 
-    def _find_ware_or_refusal(self, buyer: bytes, capability: bytes) -> Ware | str:
+    def _find_product_or_refusal(self, buyer: bytes, capability: bytes) -> Product | str:
         if self._totals.storage_error or self._is_stopping or not self._is_running:
             return "its node cannot take calls now"
         if pause_ms := self.billing.debtors.get_pause_ms(buyer, read_trio_ms()):
@@ -254,15 +254,18 @@ class Seller:
             total_bytes = sum(other.waiting_bytes for other in self.customers.values())
             if _exceeds_memory_limit(customer.waiting_bytes, total_bytes):
                 return "it has no room for further results until this account fetches some"
-        return self._wares.find(capability, buyer)
+        return self._products.find(capability, buyer)
 
-    def _describe_capacity(self, capability: bytes, ware: Ware) -> messages.Capacity:
+    def _describe_capacity(self, capability: bytes, product: Product) -> messages.Capacity:
         calls = sum(run.capability == capability for run in self.list_runs() if run.work)
-        return self._wares.describe_capacity(capability, ware.jobs, calls)
+        return self._products.describe_capacity(capability, product.jobs, calls)
 
     def _has_queue(self, run: SoldRun) -> bool:
-        ware = self._wares.find(run.capability, run.customer.buyer)
-        return not isinstance(ware, str) and self._describe_capacity(run.capability, ware).queue > 0
+        product = self._products.find(run.capability, run.customer.buyer)
+        return (
+            not isinstance(product, str)
+            and self._describe_capacity(run.capability, product).queue > 0
+        )
 
     def _send_quote(self, buyer: bytes, requested_id: bytes) -> messages.Quote:
         quote = self._make_quote(buyer, requested_id)
@@ -271,38 +274,40 @@ class Seller:
 
     def _make_quote(self, buyer: bytes, requested_id: bytes) -> messages.Quote:
         capability = (
-            self._wares.choose_any(buyer) if requested_id == messages.ANY_WARE else requested_id
+            self._products.choose_any(buyer)
+            if requested_id == messages.ANY_PRODUCT
+            else requested_id
         )
-        ware = self._find_ware_or_refusal(buyer, capability)
-        if isinstance(ware, str):
-            return messages.Quote(requested_id, None, 1, ware, wide_tabs=True, keeps_runs=True)
-        is_timed = self._wares.is_timed(capability)
-        stored = self._wares.find_stored(capability)
-        model = self._wares.models.get(capability)
+        product = self._find_product_or_refusal(buyer, capability)
+        if isinstance(product, str):
+            return messages.Quote(requested_id, None, 1, product, wide_tabs=True, keeps_runs=True)
+        is_timed = self._products.is_timed(capability)
+        stored = self._products.find_stored(capability)
+        model = self._products.models.get(capability)
         account_max = 0
         if self._debts.may_begin(buyer) and (credit := self.billing.count_credit(buyer)):
             account_max = min(self._debts.get(buyer, self._me).amount + credit, _AMOUNT_MAX)
         return messages.Quote(
             requested_id,
-            ware.rates,
-            messages.WINDOW_MAX if stored else choose_window(ware.jobs),
-            slots=min(ware.jobs, messages.WINDOW_MAX) if is_timed else UNSET,
+            product.rates,
+            messages.WINDOW_MAX if stored else choose_window(product.jobs),
+            slots=min(product.jobs, messages.WINDOW_MAX) if is_timed else UNSET,
             context=UNSET if model is None else model.context,
             wide_tabs=True,
             per_core=is_timed or UNSET,
-            capacity=self._describe_capacity(capability, ware),
+            capacity=self._describe_capacity(capability, product),
             keeps_runs=True,
             account_max=account_max or UNSET,
             load=UNSET if model is None else model.describe_load(buyer),
             grows=model is not None or UNSET,
             takes_messages=model is not None or UNSET,
             queues=stored is not None or UNSET,
-            bid=stored.make_bid(buyer, ware.rates) if stored else UNSET,
+            bid=stored.make_bid(buyer, product.rates) if stored else UNSET,
         )
 
     # --- sessions -----------------------------------------------------------------------------
 
-    def _find_tab(self, buyer: bytes, statement: bytes) -> Terms | None:
+    def _find_tab(self, buyer: bytes, statement: bytes) -> TabTerms | None:
         """The tab of a signed total, if calls may be billed to it. Raises InvalidBytes."""
         totals = self._totals
         cover = totals.read_cover(buyer, self._me)
@@ -344,7 +349,7 @@ class Seller:
         customer = self.customers.setdefault(buyer, Customer(buyer))
         customer.till = till
         customer.has_account = has_account
-        customer.session = Session(begin.session, account)
+        customer.session = BuyerSession(begin.session, account)
         self._reconcile_runs(customer, begin.runs, new_on_tab + new_on_account)
         known = tuple(
             messages.KnownRun(run.id, None if run.has_input else run.input_bytes)
@@ -409,7 +414,9 @@ class Seller:
 
     # --- calls --------------------------------------------------------------------------------
 
-    def _handle_follow(self, customer: Customer, session: Session, follow: messages.Follow) -> None:
+    def _handle_follow(
+        self, customer: Customer, session: BuyerSession, follow: messages.Follow
+    ) -> None:
         if (run := customer.runs.get(follow.run)) is None:
             fail = messages.Fail(session.number, follow.call, "failed", "it has no such run")
             self._wire.send(customer.buyer, fail)
@@ -421,7 +428,7 @@ class Seller:
                 unpaid = run.count_unpaid()
                 run.ceiling_ms = follow.ceiling_ms
                 self.billing.lost += max(0, unpaid - run.count_unpaid())
-            self._runs.attach(run, Follower(session, follow.call, follow.offset, run.paid))
+            self._runs.attach(run, RunCursor(session, follow.call, follow.offset, run.paid))
         elif run.follower.offset is None:
             run.follower.offset = follow.offset
         run.ceiling_ms = max(run.ceiling_ms, follow.ceiling_ms)
@@ -431,7 +438,9 @@ class Seller:
             self._runs.cancel(run)
         self._runs.send_pending(run)
 
-    def _receive_input(self, customer: Customer, session: Session, call: messages.Call) -> None:
+    def _receive_input(
+        self, customer: Customer, session: BuyerSession, call: messages.Call
+    ) -> None:
         if call.more and len(call.data) < PIECE_BYTES_MAX:
             raise InvalidSchema("a short piece before the end of an input")
         run = session.runs.get(call.call) or self._open_run(customer, session, call)
@@ -451,7 +460,7 @@ class Seller:
         elif trio.current_time() > session.answered_at + _KEEPALIVE_SECONDS:
             self._answer_ping(customer, session)  # on a slow line, pings queue behind the input
 
-    def _open_run(self, customer: Customer, session: Session, call: messages.Call) -> SoldRun:
+    def _open_run(self, customer: Customer, session: BuyerSession, call: messages.Call) -> SoldRun:
         if call.run is UNSET:
             raise InvalidSchema("a call without the id of a run")
         if call.run in customer.runs:
@@ -470,33 +479,33 @@ class Seller:
         if call.ceiling is not UNSET and run.limits:
             run.ceiling = SoldCeiling(call.ceiling, call.budget or 0)
         customer.runs[run.id] = run
-        self._runs.attach(run, Follower(session, call.call, 0))
+        self._runs.attach(run, RunCursor(session, call.call, 0))
         return run
 
     def _refuse(self, run: SoldRun, reason: str) -> None:
         self._runs.fail(run, CallFailed("failed", reason))
 
-    def _start_run(self, session: Session, run: SoldRun) -> None:
+    def _start_run(self, session: BuyerSession, run: SoldRun) -> None:
         buyer = run.customer.buyer
         capability = run.capability
         data = b"".join(run.pieces)
         run.pieces.clear()
-        ware = self._find_ware_or_refusal(buyer, capability)
-        if isinstance(ware, str):
-            self._runs.fail(run, CallFailed("failed", ware))
+        product = self._find_product_or_refusal(buyer, capability)
+        if isinstance(product, str):
+            self._runs.fail(run, CallFailed("failed", product))
             return
-        run.is_stored = self._wares.is_stored(capability)
+        run.is_stored = self._products.is_stored(capability)
         if run.is_stored and len(run.customer.runs) > STORED_MAX:
             self._refuse(run, f"it keeps at most {STORED_MAX:,} jobs of one account; use --each")
             return
-        window = max(session.windows.get(capability, 0), choose_window(ware.jobs))
+        window = max(session.windows.get(capability, 0), choose_window(product.jobs))
         session.windows[capability] = window
         runs = run.customer.runs.values()
         unpaid = [
             other for other in runs if other.fills_window() and other.capability == capability
         ]
         running = sum(not other.state.is_over for other in unpaid)
-        if not self._accepts_rates(run, ware, data) or running > window:
+        if not self._accepts_rates(run, product, data) or running > window:
             self._send_quote(buyer, capability)
             self._runs.fail(run, CallFailed("repriced", "its rates or its window have changed"))
             return
@@ -504,23 +513,23 @@ class Seller:
             self._refuse(run, "more calls are unpaid than the seller allows")
             return
         try:
-            meter = ware.make_meter(data)
+            meter = product.make_meter(data)
             if run.limits is not None:
                 meter.narrow(run.limits, grows=run.ceiling is not None)
         except InvalidBytes as error:
             self._runs.fail(run, CallFailed("rejected", str(error)))
             return
-        self._runs.start(run, ware.run, data, meter)
+        self._runs.start(run, product.run, data, meter)
 
-    def _accepts_rates(self, run: SoldRun, ware: Ware, data: bytes) -> bool:
-        """Whether a call names the ware's rates, or those for all the cores that it reserves.
+    def _accepts_rates(self, run: SoldRun, product: Product, data: bytes) -> bool:
+        """Whether a call names the product's rates, or those for all the cores that it reserves.
         A buyer of release 0.7.0 may name the rates of one core for any pack."""
-        if stored := self._wares.find_stored(run.capability):
-            return stored.accepts_rates(run.customer.buyer, ware.rates, run.rates, data)
-        if run.rates == ware.rates or self._wares.has_just_quoted(run.capability, run.rates):
+        if stored := self._products.find_stored(run.capability):
+            return stored.accepts_rates(run.customer.buyer, product.rates, run.rates, data)
+        if run.rates == product.rates or self._products.has_just_quoted(run.capability, run.rates):
             return True
         try:
-            cores = read_head(data).cores if self._wares.is_timed(run.capability) else 1
+            cores = read_head(data).cores if self._products.is_timed(run.capability) else 1
         except InvalidPack:
             return False
-        return run.rates == ware.rates.scale_to_cores(cores)
+        return run.rates == product.rates.scale_to_cores(cores)

@@ -18,23 +18,23 @@ from node.agents.ranking.book import RatingBook
 from node.calls import schemas
 from node.calls.buyer import Buyer
 from node.calls.listings.service import Listings
-from node.calls.market import ABOVE_POSTED, Market
-from node.calls.orders import Deliver, Order, Receipt
+from node.calls.market import ABOVE_POSTED, CallMarket
+from node.calls.orders import CallOrder, CallReceipt, Deliver
 from node.calls.outlook import Outlook
+from node.calls.products import takes_calls
 from node.calls.ranking import CallRanking, CallWishes
-from node.calls.seller import Seller
+from node.calls.seller import CallSeller
 from node.calls.totals import Totals
-from node.calls.wares import takes_calls
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.agreed_prices import name_capability
-from node.tasks.capability_names import Chosen, name_group
+from node.tasks.capability_names import ChosenCapability, name_group
 from protocols.agents.price_list import PRICES, decode_prices, make_rates
-from protocols.agents.ranking.choice import Demand
+from protocols.agents.ranking.choice import OrderDemand
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO, Rates
-from protocols.calls.tabs import PURPOSE, Terms
+from protocols.calls.tabs import PURPOSE, TabTerms
 from protocols.ledger.cells.rules import make_prepaid_cell_name
 
 NAMES_MAX, NAME_SECONDS = 256, 2.0
@@ -48,7 +48,7 @@ class CallOutcome(NamedTuple):
     """A successful call, with the `id` by which it is rated, and the reason for its seller."""
 
     id: str
-    receipt: Receipt
+    receipt: CallReceipt
     why: str
     warning: str
 
@@ -60,11 +60,11 @@ class CallService:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._buyer = node.services[Buyer]
-        self._seller = node.services[Seller]
+        self._seller = node.services[CallSeller]
         self._totals = node.services[Totals]
         self._listings = node.services[Listings]
         self._ratings = node.services[RatingBook]
-        self._names: dict[str, tuple[float, Chosen]] = {}
+        self._names: dict[str, tuple[float, ChosenCapability]] = {}
         self._results: dict[str, tuple[bytes, CallOutcome]] = {}
         self._result_bytes = 0
 
@@ -78,7 +78,7 @@ class CallService:
         sellers = partial(self._list_sellers, key, capability)
         judge = partial(self._find_rate_refusal, self._buyer.get_market(key, name, sellers))
         ranking = CallRanking(self._ratings, capability.name, wishes)
-        order = Order(key, name, sellers, data, judge=judge, ranking=ranking)
+        order = CallOrder(key, name, sellers, data, judge=judge, ranking=ranking)
         order.work = name_capability(capability.name)
         receipt = await self._buyer.call(order, deliver)
         ranking.note_delivered(receipt.seller, receipt.paid.price)
@@ -98,7 +98,7 @@ class CallService:
     def get_cached_result(self, key: str) -> tuple[bytes, CallOutcome] | None:
         return self._results.get(key)
 
-    def _resolve_capability(self, name: str) -> Chosen:
+    def _resolve_capability(self, name: str) -> ChosenCapability:
         expires_at, capability = self._names.get(name, (0.0, None))
         if capability is None or trio.current_time() > expires_at:
             capability = self._listings.resolve_capability(name)
@@ -110,7 +110,7 @@ class CallService:
             raise Problem("needs-task", detail, remedy=f"use: econode run {name}", status=409)
         return capability
 
-    def _list_sellers(self, key: bytes, capability: Chosen) -> list[bytes]:
+    def _list_sellers(self, key: bytes, capability: ChosenCapability) -> list[bytes]:
         """The sellers in the market `key`, the cheapest first. Those that may have stopped, or are
         known for wrong answers, are last."""
         prices, ids = {}, {}
@@ -124,12 +124,14 @@ class CallService:
                     prices[seller] = float("inf") if posted is None else posted.per_call
         if market := self._buyer.markets.get(key):
             market.ids = ids
-        is_bad = partial(self._ratings.rank(capability.name).is_bad, rivals=ids, demand=Demand())
+        is_bad = partial(
+            self._ratings.rank(capability.name).is_bad, rivals=ids, demand=OrderDemand()
+        )
         return sorted(prices, key=lambda x: (not self._seems_present(x), is_bad(x), prices[x]))
 
     def _seems_present(self, seller: bytes) -> bool:
         has_offer = bool(self._node.main.chain.state.get_offer(seller))
-        return has_offer or self._node.services[Wire].can_reach(seller)
+        return has_offer or self._node.services[CallWire].can_reach(seller)
 
     def read_rates(self, seller: bytes, capability: bytes) -> Rates | None:
         """The rates in a seller's price list; None if it has posted none for the capability."""
@@ -141,7 +143,7 @@ class CallService:
         except InvalidBytes, KeyError:
             return None
 
-    def _find_rate_refusal(self, market: Market, seller: bytes, rates: Rates) -> str:
+    def _find_rate_refusal(self, market: CallMarket, seller: bytes, rates: Rates) -> str:
         posted = self.read_rates(seller, market.get_id(seller))
         return "" if posted is None or rates.is_within(posted) else ABOVE_POSTED
 
@@ -154,10 +156,10 @@ class CallService:
             prepaid=self._node.services[Outlook].describe(),
         )
 
-    def _describe_tab(self, terms: Terms, statement: bytes) -> schemas.OpenTab:
+    def _describe_tab(self, terms: TabTerms, statement: bytes) -> schemas.OpenTab:
         is_buyer = terms.buyer == self._node.key.public
         total = terms.read(statement)
-        deal = self._buyer.deals.all.get(terms.seller)
+        supplier = self._buyer.suppliers.all.get(terms.seller)
         cover = self._totals.read_cover(terms.buyer, terms.seller)
         escrow = self._node.main.chain.state.books.tabs.get(terms.buyer, terms.seller)
         return schemas.OpenTab(
@@ -166,7 +168,9 @@ class CallService:
             cover=cover.credits,
             calls=total.calls,
             total=total.amount / MICRO,
-            under_way=len(deal.exchanges) if deal else self._seller.count_under_way(terms.buyer),
+            under_way=len(supplier.exchanges)
+            if supplier
+            else self._seller.count_under_way(terms.buyer),
             cell="" if escrow else make_prepaid_cell_name(terms.seller, PURPOSE),
             paid=escrow.paid if escrow else cover.credits,
             ends_ms=cover.ends_ms,

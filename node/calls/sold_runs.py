@@ -14,9 +14,9 @@ from econode.exec.formats.states import RunState
 from identity.errors import InvalidBytes
 from node.calls.billing import Billing
 from node.calls.kept_results import ResultStore
-from node.calls.sales import Follower, SoldRun
-from node.calls.wares import CallFailed, Work
-from node.calls.wire import Wire, is_interactive, split
+from node.calls.products import CallFailed, CallWork
+from node.calls.sales import RunCursor, SoldRun
+from node.calls.wire import CallWire, is_interactive, split
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.calls import messages
@@ -28,14 +28,14 @@ COVER_TIMEOUT_SECONDS = 8.0
 """The longest time that a call waits for this node's log to show a prepayment that the buyer has
 already seen."""
 _COVER_PAUSE_SECONDS = 0.02
-Perform = Callable[[Work], Awaitable[None]]
+Perform = Callable[[CallWork], Awaitable[None]]
 
 
 class SoldRuns:
     """Starts and ends a seller's runs."""
 
     def __init__(self, node: NodeContext, billing: Billing) -> None:
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._billing = billing
         self.stored_results = ResultStore(node)
         self._nursery: trio.Nursery | None = None
@@ -49,7 +49,7 @@ class SoldRuns:
 
     def start(self, run: SoldRun, perform: Perform, data: bytes, meter: ByteMeter) -> None:
         price_max = compute_max_price(run.rates, meter)
-        work = run.work = Work(run.customer.buyer, data, meter, partial(self._emit, run, meter))
+        work = run.work = CallWork(run.customer.buyer, data, meter, partial(self._emit, run, meter))
         run.change_state(RunState.QUEUED)
         run.is_timed = meter.is_timed
         if not run.is_timed:
@@ -67,14 +67,16 @@ class SoldRuns:
             run.ceiling.on_request = partial(self.send_pending, run)
             run.ceiling.reserve = partial(self._billing.try_extend_reservation, run)
         execute = partial(self._execute, run, work, perform, price_max)
-        if run.is_stored:  # its ware moves the input to disk
+        if run.is_stored:  # its product moves the input to disk
             run.customer.input_bytes -= run.input_bytes
             run.input_bytes = 0
             self._unfinished_stored[run] = execute
         if self._nursery is not None:
             self._nursery.start_soon(execute)
 
-    async def _execute(self, run: SoldRun, work: Work, perform: Perform, price_max: int) -> None:
+    async def _execute(
+        self, run: SoldRun, work: CallWork, perform: Perform, price_max: int
+    ) -> None:
         if run.is_stored and not run.scope.cancel_called:  # a scope can be entered only once
             run.scope = trio.CancelScope()
         with run.scope:
@@ -150,7 +152,7 @@ class SoldRuns:
 
     # --- output -----------------------------------------------------------------------------------
 
-    def attach(self, run: SoldRun, follower: Follower) -> None:
+    def attach(self, run: SoldRun, follower: RunCursor) -> None:
         run.follower = follower
         follower.session.runs[follower.call] = run
         if run.is_announced:

@@ -11,10 +11,10 @@ import trio
 from econode.exec.formats.states import RunState
 from node.calls.billing import CHARGE_MS, Billing
 from node.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
+from node.calls.products import CallFailed
 from node.calls.run_output import RunOutput
 from node.calls.sales import Customer, SoldRun
 from node.calls.sold_runs import SoldRuns
-from node.calls.wares import CallFailed
 from node.machine.clock import read_clock_ms
 from protocols.calls.messages import Frozen
 

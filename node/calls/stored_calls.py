@@ -1,4 +1,4 @@
-"""Lets unfinished calls outlive a seller's restart. Their ware stores their terms with its records.
+"""Lets unfinished calls outlive a seller's restart. Their product stores their terms.
 
 Such a call may wait for days, so it reserves no cover, and takes no place in its buyer's window.
 """
@@ -8,11 +8,11 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from econode.exec.formats.states import RunState
-from econode.formats.direct_packs import Head, encode_input
+from econode.formats.direct_packs import PackHead, encode_input
 from node.calls.billing import UNSIGNED_MS_MAX, Billing
+from node.calls.products import CallWork, Stopwatch
 from node.calls.sales import Customer, SoldRun
 from node.calls.sold_runs import SoldRuns
-from node.calls.wares import Stopwatch, Work
 from node.machine.clock import read_elapsed_ms
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
@@ -34,7 +34,7 @@ class CallTerms(msgspec.Struct, frozen=True):
 
 
 class StoredCall:
-    """A ware's view of one of its stored calls."""
+    """A product's view of one of its stored calls."""
 
     def __init__(self, run: SoldRun, billing: Billing) -> None:
         assert run.work is not None
@@ -108,7 +108,7 @@ class StoredCalls:
         self._runs = runs
         self._billing = billing
 
-    def get(self, work: Work) -> StoredCall:
+    def get(self, work: CallWork) -> StoredCall:
         return StoredCall(self._customers[work.buyer].runs[work.run], self._billing)
 
     def restore(
@@ -117,7 +117,7 @@ class StoredCalls:
         id_: bytes,
         capability: bytes,
         terms: CallTerms,
-        perform: Callable[[Work], Awaitable[None]],
+        perform: Callable[[CallWork], Awaitable[None]],
     ) -> StoredCall:
         """Continue a call of the node's last start. Call this while the node loads."""
         customer = self._customers.setdefault(buyer, Customer(buyer))
@@ -136,7 +136,7 @@ class StoredCalls:
             paid=terms.paid,
             billed=terms.rates.compute_price(0, terms.limit_ms),  # the last bills are unknown
         )
-        meter = TimeMeter(encode_input(Head(0, 0, 0), []), read_elapsed_ms)
+        meter = TimeMeter(encode_input(PackHead(0, 0, 0), []), read_elapsed_ms)
         self._runs.start(run, perform, b"", meter)
         return StoredCall(run, self._billing)
 

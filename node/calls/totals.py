@@ -15,10 +15,10 @@ from typing import NamedTuple
 import trio
 
 from identity.errors import InvalidBytes
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from protocols.calls.tabs import Cover, Terms, read_cover, verify_total
+from protocols.calls.tabs import Cover, TabTerms, read_cover, verify_total
 from protocols.ledger.operations.tabs import STATEMENT_BYTES_MAX
 from protocols.ledger.tabs.rules import GRACE_MS
 
@@ -126,7 +126,7 @@ class Totals:
             with suppress(OSError):  # the next write fails, too, and raises the alarm
                 await self._file.sync()
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Drop the totals of lost tabs, which would supersede the tabs of the other history."""
         for pair, stored in list(self._by_pair.items()):
             if cut.is_main and cut.is_exact and stored.tab > self.read_cover(*pair).tab:
@@ -178,16 +178,16 @@ class Totals:
         is_stale = main.seat.catch_up.is_behind() or main.seat.core.memory.is_restored
         return self.has_term_ended(buyer, seller, 0 if is_stale else GRACE_MS // 2)
 
-    def make_terms(self, buyer: bytes, seller: bytes, tab: int) -> Terms:
-        return Terms(self._node.network, self._node.main_id, buyer, seller, tab)
+    def make_terms(self, buyer: bytes, seller: bytes, tab: int) -> TabTerms:
+        return TabTerms(self._node.network, self._node.main_id, buyer, seller, tab)
 
-    def list_open(self) -> Iterator[tuple[Terms, bytes]]:
+    def list_open(self) -> Iterator[tuple[TabTerms, bytes]]:
         """Yield the tabs that are open in the log, each with its latest signed total."""
         for pair, stored in self._by_pair.items():
             if self.read_cover(*pair).tab == stored.tab:
                 yield self.make_terms(*pair, stored.tab), stored.statement
 
-    def is_superseded(self, terms: Terms) -> bool:
+    def is_superseded(self, terms: TabTerms) -> bool:
         """Whether the file holds a total for a later tab between the same buyer and seller. That
         happens after a restore from a backup, while the committee's log here still shows an earlier
         tab.
@@ -195,13 +195,13 @@ class Totals:
         stored = self._by_pair.get((terms.buyer, terms.seller))
         return stored is not None and stored.tab > terms.tab > 0
 
-    def get(self, terms: Terms) -> bytes | None:
+    def get(self, terms: TabTerms) -> bytes | None:
         stored = self._by_pair.get((terms.buyer, terms.seller))
         if stored is not None and stored.tab == terms.tab:
             return stored.statement
         return None
 
-    def put(self, terms: Terms, statement: bytes) -> None:
+    def put(self, terms: TabTerms, statement: bytes) -> None:
         pair = (terms.buyer, terms.seller)
         if self.is_loaded and not self.is_superseded(terms):
             slot = self._by_pair[pair].slot if pair in self._by_pair else self._allocate_slot()

@@ -44,7 +44,7 @@ class Side(Protocol[_M_contra]):
         """End the session with a peer whose connection was lost."""
 
 
-class Wire:
+class CallWire:
     """Sends call messages, and passes received ones to the buying or the selling side.
 
     A lost frame ends all sessions with that peer, so no session has a gap. The next session

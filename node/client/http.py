@@ -18,13 +18,13 @@ import msgspec
 
 from econode.client.address import Address, read_token_variable
 from econode.client.blobs import put_all
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.decoding import convert_error, decode_json, fill_path
 from econode.client.files import ProgressCallback, download, upload
-from econode.client.transport import Answer, Blocking, finish, iterate
+from econode.client.transport import BlockingTransport, HttpResponse, finish, iterate
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.formats.file_list import InvalidFileList, NamedFile
-from node.client.unanswered import Note, Unanswered, make_note
+from node.client.unanswered import Unanswered, UnansweredRequest, make_note
 from node.home.folder import Home, NodeInfo
 from node.problem import Problem
 from node.routes.route import Route
@@ -46,7 +46,7 @@ class HttpClient:
     for the user. It gets another when a request waits for an unreachable committee.
     """
 
-    _transport_class = Blocking
+    _transport_class = BlockingTransport
 
     def __init__(
         self,
@@ -63,9 +63,9 @@ class HttpClient:
         self.committee = committee
         address = Address(info.api_url, token, info.peer_id)
         transport = self._transport_class(verify=False)  # `api_url` is http, without certificates
-        self._caller = Caller(lambda: address, transport, committee, PATIENCE_S)
+        self._caller = ApiCaller(lambda: address, transport, committee, PATIENCE_S)
         if tell is not None:
-            self._caller.report_outages(tell, Blocking(verify=False))
+            self._caller.report_outages(tell, BlockingTransport(verify=False))
 
     @classmethod
     def connect(cls, home: Home, tell: Callable[[str], None] | None = None) -> Self:
@@ -85,8 +85,8 @@ class HttpClient:
         return client
 
     @property
-    def caller(self) -> Caller:
-        """The underlying `Caller` of the package `econode`. Use it inside `with explain()`."""
+    def caller(self) -> ApiCaller:
+        """The underlying `ApiCaller` of the package `econode`. Use it inside `with explain()`."""
         return self._caller.at(self.committee)
 
     def at(self, committee: str) -> Self:
@@ -214,7 +214,7 @@ class HttpClient:
 
     def _send(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
-    ) -> Answer:
+    ) -> HttpResponse:
         query = {"committee": self.committee, **params}
         if method != "GET" and _is_unsafe_to_repeat(method, path):
             return self._send_once(method, path, query, content)
@@ -223,7 +223,7 @@ class HttpClient:
 
     def _send_once(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send a request that must not be carried out twice, and record it until it is answered."""
         with self._record_request(method, path, params, content) as note, explain(note):
             try:
@@ -248,7 +248,7 @@ class HttpClient:
 
     def _record_request(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes
-    ) -> contextlib.AbstractContextManager[Note]:
+    ) -> contextlib.AbstractContextManager[UnansweredRequest]:
         if self._unanswered is None:
             return contextlib.nullcontext(make_note())
         identity = [self.info.peer_id, method, path, sorted(params.items())]
@@ -283,7 +283,7 @@ def _is_unsafe_to_repeat(method: str, path: str) -> bool:
 
 
 @contextlib.contextmanager
-def explain(note: Note | None = None) -> Iterator[None]:
+def explain(note: UnansweredRequest | None = None) -> Iterator[None]:
     """Convert the errors of the package `econode` to Problems.
 
     `note` is the record of the payment or similar request that is being sent, if any.
@@ -297,7 +297,7 @@ def explain(note: Note | None = None) -> Iterator[None]:
         raise problem from error
 
 
-def _no_response_remedy(note: Note) -> str:
+def _no_response_remedy(note: UnansweredRequest) -> str:
     """The remedy for a payment or similar request that was sent and got no response."""
     if note.is_kept:
         return (
@@ -325,7 +325,7 @@ def quote(prefix: str) -> str:
     return prefix
 
 
-def decode[T](answer: Answer, kind: type[T]) -> T:
+def decode[T](answer: HttpResponse, kind: type[T]) -> T:
     if kind is bytes:
         return cast(T, answer.content)
     return decode_json(answer.content, kind)

@@ -31,7 +31,7 @@ _Time = Annotated[float, msgspec.Meta(ge=0, lt=1e11)]
 
 
 @dataclass(slots=True)
-class Note:
+class UnansweredRequest:
     """The record of one request, with its idempotency key.
 
     `asked_at` is the `time.time` of the first attempt; None if this is the first.
@@ -46,9 +46,9 @@ class Note:
     """The note's file, in which the process that holds its lock may write."""
 
 
-def make_note() -> Note:
+def make_note() -> UnansweredRequest:
     """A note with a fresh key that is not stored, so no later attempt can find it."""
-    return Note(uuid.uuid4().hex, is_kept=False)
+    return UnansweredRequest(uuid.uuid4().hex, is_kept=False)
 
 
 @dataclass(slots=True)
@@ -76,7 +76,7 @@ class Unanswered:
         self._group: _Group | None = None
 
     @contextlib.contextmanager
-    def take(self, request: str) -> Iterator[Note]:
+    def take(self, request: str) -> Iterator[UnansweredRequest]:
         """Lock and yield the note of the request with this digest.
 
         The note is removed after the block if it was marked as answered.
@@ -127,7 +127,7 @@ class Unanswered:
             (self._folder / name).touch(PRIVATE_MODE)
             os.utime(self._folder / name, (asked_at, asked_at))
 
-    def _lock_note(self, request_digest: str) -> tuple[int, Path, Note] | None:
+    def _lock_note(self, request_digest: str) -> tuple[int, Path, UnansweredRequest] | None:
         """Lock an abandoned note of this request, or a new one; None if none can be written."""
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
@@ -140,8 +140,8 @@ class Unanswered:
                 elif path.name.startswith(f"{request_digest}."):
                     descriptor = _lock(path, os.O_RDWR)
                     if descriptor is not None:
-                        return descriptor, path, Note(path.suffix[1:], asked_at)
-            note = Note(uuid.uuid4().hex)
+                        return descriptor, path, UnansweredRequest(path.suffix[1:], asked_at)
+            note = UnansweredRequest(uuid.uuid4().hex)
             path = self._folder / f"{request_digest}.{note.key}"
             descriptor = _lock(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
         except OSError:

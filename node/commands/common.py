@@ -14,13 +14,13 @@ import typer
 
 from econode.text.json_text import escape_json
 from node.commands.empty import CheckedGroup
-from node.commands.group import Group
+from node.commands.group import CommandGroup
 from node.commands.hints import hint as hint
 from node.commands.hints import make_printable as make_printable
 from node.commands.naming import describe_peers, name_peers, name_peers_in
 from node.commands.reading import App, read_id, read_peers
 from node.commands.reading import parse_duration as parse_duration
-from node.commands.tables import Table, is_on_screen
+from node.commands.tables import TextTable, is_on_screen
 from node.commands.tables import get_columns as get_columns
 from node.text.shell import render_command, repeat_command
 
@@ -75,7 +75,7 @@ MAIN = "main"
 """A copy of `protocols.genesis.MAIN_COMMITTEE`, which is slow to import."""
 
 
-def make_app(help_text: str, cls: type[Group] = CheckedGroup) -> App:
+def make_app(help_text: str, cls: type[CommandGroup] = CheckedGroup) -> App:
     """Make a group of commands, with plain help: that starts faster and suits narrow terminals."""
     return App(
         cls=cls,
@@ -199,10 +199,10 @@ def render_table(
         ]
 
     named = name_all(name_peers)
-    if not is_on_screen() or Table(head, named).fits(get_columns()):
+    if not is_on_screen() or TextTable(head, named).fits(get_columns()):
         return align_table(head, named, optional)
     short = name_all(name_peers_in)
-    if Table(head, short).fits(get_columns()):
+    if TextTable(head, short).fits(get_columns()):
         return [*align_table(head, short), "(--json has the whole PeerIds)"]
     return align_table(head, short, optional)
 
@@ -215,7 +215,7 @@ def align_table(
     A narrow terminal first loses the `optional` columns, in their order. In a pipe, each row of a
     very wide table becomes a block of `name  value` lines instead.
     """
-    table = Table(head, rows)
+    table = TextTable(head, rows)
     if table.fits(get_columns()):
         return table.render()
     if is_on_screen():

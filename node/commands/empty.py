@@ -9,7 +9,7 @@ from typing import Any
 import typer
 
 from econode.text.quantities import tidy
-from node.commands.group import Group, Verb
+from node.commands.group import CommandGroup, Verb
 
 _MAY_BE_EMPTY = frozenset({"value", "words", "arguments", "text", "specification"})
 """Names of parameters that may be empty: they hold content, and do not select or limit anything."""
@@ -60,7 +60,7 @@ class CheckedVerb(Verb):
         return _refuse_empty_values(super().make_parser(ctx), ctx)
 
 
-class CheckedGroup(Group):
+class CheckedGroup(CommandGroup):
     """A group of commands that refuses empty values of its own options."""
 
     def make_parser(self, ctx: Any) -> Any:

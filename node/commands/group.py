@@ -90,7 +90,7 @@ class _Conversion:
         return self._get_typers_conversion().coerce(value, param=param, ctx=ctx)
 
 
-class Group(TyperGroup):
+class CommandGroup(TyperGroup):
     """A group of commands whose usage errors suggest valid commands, also those of subgroups."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

@@ -27,7 +27,7 @@ def get_columns() -> int:
     return shutil.get_terminal_size().columns if is_on_screen() else _PIPE_COLUMNS
 
 
-class Table:
+class TextTable:
     """The texts of a table, by column. The first of each column is its title."""
 
     def __init__(self, head: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:

@@ -13,7 +13,7 @@ from node.commands.access import a2a, mcp, token
 from node.commands.admin import config, doctor, home, relay, start
 from node.commands.common import make_app
 from node.commands.copying import register_command_tree
-from node.commands.group import Group
+from node.commands.group import CommandGroup
 from node.commands.peers import command as peers_command
 from node.commands.peers import directory, reputation
 from node.commands.repeated import guard_plugin
@@ -58,7 +58,7 @@ _FOOTER = (
 )
 
 
-class _Root(Group):
+class _Root(CommandGroup):
     """The root group, which also offers the commands that other packages add as entry points."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

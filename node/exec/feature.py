@@ -4,7 +4,7 @@ from econode.formats.direct_packs import SUBPROTOCOL
 from node.exec import routes
 from node.exec.buyer.bids import Bids
 from node.exec.buyer.chains import Chains
-from node.exec.buyer.collector import Collector
+from node.exec.buyer.collector import ResultCollector
 from node.exec.buyer.depot import Depot
 from node.exec.buyer.experience import Experience
 from node.exec.buyer.inspector import Inspector
@@ -19,14 +19,14 @@ from node.exec.http.outputs import CommandResults
 from node.exec.http.uploaded_commands import CommandOrders
 from node.exec.http.uploaded_steps import CommandSteps
 from node.exec.seller.execution import CommandRunner
-from node.exec.seller.followers import Followers
+from node.exec.seller.followers import WaitingFollowers
+from node.exec.seller.product import CommandSales
 from node.exec.seller.requests import CommandServer
 from node.exec.seller.rights import ContainerRights
 from node.exec.seller.steps.step_requests import StepServer
 from node.exec.seller.storage import CommandStorage
 from node.exec.seller.system_requests import SystemServer
 from node.exec.seller.uploads import UploadServer
-from node.exec.seller.ware import CommandSales
 from node.feature import Feature, Socket
 
 FEATURE = Feature(
@@ -40,7 +40,7 @@ FEATURE = Feature(
         SystemServer,
         CommandRunner,
         CommandSales,
-        Followers,
+        WaitingFollowers,
         CommandServer,
         Experience,
         Bids,
@@ -48,7 +48,7 @@ FEATURE = Feature(
         Depot,
         CommandPurchases,
         CommandOrders,
-        Collector,
+        ResultCollector,
         Chains,
         Mover,
         CommandResults,

@@ -12,7 +12,7 @@ from node.api.bodies import answer, parse
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
 from node.exec import routes
-from node.exec.buyer.bids import Bids, Wish
+from node.exec.buyer.bids import BidRequest, Bids
 from node.exec.buyer.chains import Chains
 from node.exec.buyer.inspector import Inspector
 from node.exec.buyer.mover import Mover
@@ -73,7 +73,7 @@ class CommandHandlers(Handlers):
     ) -> Response:
         """Ask the sellers whether they take a command now, and at which price."""
         only_seller = read_peer_id(seller, "seller") if seller else None
-        wish = Wish(cores, urgent, name or "", folder or "")
+        wish = BidRequest(cores, urgent, name or "", folder or "")
         if on is not None:
             return answer(await self._node.services[Bids].collect_named(on, wish))
         return answer(await self._node.services[Bids].collect(only_seller, wish))

@@ -6,7 +6,7 @@ from node.api.bodies import answer, parse
 from node.api.handlers.base import Handlers, handles
 from node.functions import routes
 from node.functions.schemas import SellersRequest
-from node.functions.sellers import Sellers
+from node.functions.sellers import FunctionSellerList
 
 
 class FunctionHandlers(Handlers):
@@ -20,4 +20,4 @@ class FunctionHandlers(Handlers):
         `econode-packs` and the parameters `capability` and `run`.
         """
         body = parse(await request.body(), SellersRequest)
-        return answer(await self._node.services[Sellers].describe(body))
+        return answer(await self._node.services[FunctionSellerList].describe(body))

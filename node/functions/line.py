@@ -34,8 +34,8 @@ from econode.formats.direct_packs import (
     FrameParser,
 )
 from econode.formats.pack_format import InvalidPack
-from node.functions.purchases import Purchase, Purchases
-from node.functions.sellers import Sellers
+from node.functions.purchases import PackPurchase, PackPurchases
+from node.functions.sellers import FunctionSellerList
 from node.machine.large_reads import allow_large_reads
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
@@ -49,11 +49,11 @@ _MESSAGE_BYTES = 1 << 20
 
 
 class PackBuyer(Protocol):
-    """Gets each pack run and returns its output. `Purchases` implements it."""
+    """Gets each pack run and returns its output. `PackPurchases` implements it."""
 
-    async def buy(self, purchase: Purchase) -> list[bytes]: ...
+    async def buy(self, purchase: PackPurchase) -> list[bytes]: ...
 
-    def finish(self, purchase: Purchase, output_bytes: int | None) -> None: ...
+    def finish(self, purchase: PackPurchase, output_bytes: int | None) -> None: ...
 
 
 async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send: Send) -> None:
@@ -62,7 +62,11 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
     run, capability = (query.get(name, [""])[0] for name in ("run", "capability"))
     services[Jobs].get_run(run)
     await serve_packs(
-        services[Purchases], run, services[Sellers].resolve_capability(capability), receive, send
+        services[PackPurchases],
+        run,
+        services[FunctionSellerList].resolve_capability(capability),
+        receive,
+        send,
     )
 
 
@@ -85,7 +89,7 @@ class _Line:
         self._run_id = run
         self._capability_id = native
         self._send = send
-        self._packs: dict[int, tuple[Purchase, trio.CancelScope]] = {}
+        self._packs: dict[int, tuple[PackPurchase, trio.CancelScope]] = {}
         self._buffered_bytes = 0
         self._send_lock = trio.StrictFIFOLock()
 
@@ -105,7 +109,7 @@ class _Line:
         except InvalidPack:
             return
 
-    def _register_pack(self, kind: bytes, number: int, body: memoryview) -> Purchase:
+    def _register_pack(self, kind: bytes, number: int, body: memoryview) -> PackPurchase:
         header_bytes = TARGET.size
         if kind == DURABLE_RUN:
             header_bytes += RUN_TERMS.size
@@ -120,7 +124,7 @@ class _Line:
         ):
             raise InvalidPack("the frame starts no pack")
         least_ms = TARGET.unpack_from(body)[1]
-        purchase = Purchase(
+        purchase = PackPurchase(
             self._run_id, self._capability_id, b"", bytes(body[header_bytes:]), least_ms
         )
         if kind == DURABLE_RUN:

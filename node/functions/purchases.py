@@ -25,13 +25,13 @@ from econode.text.quantities import format_count
 from identity.keys import compute_peer_id
 from node.calls.bought_runs import UNPAID_RUN_MS_MAX
 from node.calls.buyer import Buyer
-from node.calls.exchanges import BoughtRun, Paid
-from node.calls.market import UNREACHED, Market
-from node.calls.orders import Order
-from node.calls.payer import Payer
-from node.calls.prepayments import Demand, Prepayments
+from node.calls.exchanges import BilledCall, BoughtRun
+from node.calls.market import UNREACHED, CallMarket
+from node.calls.orders import CallOrder
+from node.calls.payer import RunPayer
+from node.calls.prepayments import PackDemand, Prepayments
 from node.calls.spending import Spending
-from node.functions.sellers import Sellers
+from node.functions.sellers import FunctionSellerList
 from node.grants.purse import ASKER
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
@@ -40,10 +40,10 @@ from node.services.agreed_prices import FUNCTIONS, AgreedPrices, price_time
 from node.services.files import Files
 from node.services.trading import describe_trading
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.calls.allowance import Fund, fit_allowance
 from protocols.calls.rates import MICRO, Rates, round_up
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.calls.timed import TimeMeter
 
 _WAIT_SECONDS = 0.05
@@ -56,12 +56,12 @@ _make_meter = partial(TimeMeter, read_ms=read_elapsed_ms)
 
 
 @dataclass(slots=True)
-class Purchase:
+class PackPurchase:
     """One pack to buy. `run` identifies the current attempt at the pack's job. `least_ms` is the
     smallest allowance with which running the pack is still worthwhile.
 
-    `Purchases.buy` sets `allowance_ms` and `paid` (the bill) as they become known, even if the pack
-    is cancelled.
+    `PackPurchases.buy` sets `allowance_ms` and `paid` (the bill) as they become known, even if the
+    pack is cancelled.
     """
 
     run: str
@@ -74,12 +74,12 @@ class Purchase:
     limit_ms: int = 0
     is_kept: bool = False
     on_notice: Callable[[str], None] = lambda _: None
-    market: Market | None = None
-    """Set for a ware other than functions. The caller then checks the price, and the run never
+    market: CallMarket | None = None
+    """Set for a product other than functions. The caller then checks the price, and the run never
     moves to another seller."""
     rates: Rates | None = None
     allowance_ms: int = 0
-    paid: Paid | None = None
+    paid: BilledCall | None = None
     bought: BoughtRun | None = None
 
     def read_bill(self) -> tuple[int, int]:
@@ -96,8 +96,8 @@ class _CreditRequest:
     """A pack's request for credits. `rates` include its cores. `slots` counts the packs with its
     needs that its seller runs at once, and `all_slots` those at all sellers."""
 
-    job: Job
-    payer: Payer
+    job: TrackedJob
+    payer: RunPayer
     seller: bytes
     rates: Rates
     size: int
@@ -112,14 +112,14 @@ class _CreditRequest:
         return self.rates.compute_price(self.size, run_ms)
 
 
-class Purchases:
+class PackPurchases:
     """Buys packs within their jobs' budgets. Async methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._buyer = node.services[Buyer]
         self._jobs = node.services[Jobs]
-        self._sellers = node.services[Sellers]
+        self._sellers = node.services[FunctionSellerList]
         self._files = node.services[Files]
         self._prepayments = node.services[Prepayments]
         self._spending = node.services[Spending]
@@ -127,7 +127,7 @@ class Purchases:
         """By job and seller: the lock at which packs queue for credits."""
         self._released = trio.lowlevel.ParkingLot()
 
-    async def buy(self, purchase: Purchase) -> list[bytes]:
+    async def buy(self, purchase: PackPurchase) -> list[bytes]:
         """Have the seller run a pack, and return the pieces of its output. Call `finish` after."""
         job = self._jobs.get_run(purchase.run)
         try:
@@ -150,12 +150,12 @@ class Purchases:
             self._jobs.note_direct(job, compute_peer_id(purchase.seller), calls)
         return pieces
 
-    def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
+    def finish(self, purchase: PackPurchase, output_bytes: int | None) -> None:
         """Note that an output of this size has reached the program; None if it could not."""
         if purchase.bought is not None:
             self._buyer.runs.finish(purchase.bought, output_bytes)
 
-    async def _resume(self, purchase: Purchase) -> list[bytes] | None:
+    async def _resume(self, purchase: PackPurchase) -> list[bytes] | None:
         run = self._buyer.runs.find(purchase.id)
         if run is None:
             return None
@@ -172,7 +172,7 @@ class Purchases:
         purchase.paid = receipt.paid
         return receipt.pieces
 
-    async def _begin(self, purchase: Purchase, job: Job) -> list[bytes]:
+    async def _begin(self, purchase: PackPurchase, job: TrackedJob) -> list[bytes]:
         market = purchase.market or self._sellers.get_market(purchase.native)
         record = market.records.get(purchase.seller)
         if record is None or (rates := record.rates) is None or not purchase.data:
@@ -207,7 +207,7 @@ class Purchases:
         if claim.is_paid_as_it_runs:
             purchase.bought = _make_run(purchase, claim, market.capability, held_ms)
             purchase.allowance_ms = purchase.bought.limit_ms
-        order = Order(
+        order = CallOrder(
             market.capability,
             market.name,
             market.list_sellers,
@@ -227,7 +227,7 @@ class Purchases:
         with self._reserve_credits(claim, 0 if is_queued else allowance_ms, held_ms):
             return (await self._buyer.call(order)).pieces
 
-    def _check_price(self, seller: bytes, rates: Rates, job: Job) -> None:
+    def _check_price(self, seller: bytes, rates: Rates, job: TrackedJob) -> None:
         agreed = self._node.services[AgreedPrices]
         price = price_time(rates.per_output, rates.per_input)
         if job.record.order.budget is None:
@@ -235,7 +235,7 @@ class Purchases:
         agreed.note_purchase(seller, FUNCTIONS, price)
 
     def _object_to_rates(
-        self, purchase: Purchase, rates: Rates, seller: bytes, quoted: Rates
+        self, purchase: PackPurchase, rates: Rates, seller: bytes, quoted: Rates
     ) -> str:
         if not quoted.is_within(rates):
             return "it has raised its rates"
@@ -243,7 +243,9 @@ class Purchases:
             return ""
         return self._sellers.judge(purchase.native, seller, quoted)
 
-    def _count_slots(self, market: Market, record: SellerRecord, needs: Needs) -> tuple[int, int]:
+    def _count_slots(
+        self, market: CallMarket, record: CallExperience, needs: Needs
+    ) -> tuple[int, int]:
         """The packs with these needs that run at once at one seller, and at all quoting sellers."""
         slots = max(1, self._sellers.count_slots(record, needs))
         others = (other for other in market.records.values() if other.rates and other is not record)
@@ -258,7 +260,9 @@ class Purchases:
         def add_demand(amount: int) -> None:
             before = self._prepayments.demands.pop(claim.seller, None)
             if held := amount + (before.held if before else 0):
-                self._prepayments.demands[claim.seller] = Demand(claim.slots, claim.all_slots, held)
+                self._prepayments.demands[claim.seller] = PackDemand(
+                    claim.slots, claim.all_slots, held
+                )
 
         add_demand(claim.price(covered_ms))
         claim.payer.hold(claim.price(held_ms))
@@ -329,7 +333,7 @@ class Purchases:
 
     def _find_cover(self, claim: _CreditRequest, price_min: int) -> Fund:
         """The cover that the seller's tab has or can get. Raises Problem."""
-        tab = self._buyer.deals.get(claim.seller).tab
+        tab = self._buyer.suppliers.get(claim.seller).tab
         demand = self._prepayments.demands.get(claim.seller)
         current_cover = Fund(
             tab.unspent_micro + tab.credit, demand.held if demand else 0, claim.slots
@@ -343,7 +347,8 @@ class Purchases:
                 raise Problem("not-ordered", detail, remedy="see `econode status`", status=503)
             return current_cover
         cover_limit = (
-            self._prepayments.compute_cover_limit(tab, Demand(claim.slots, claim.all_slots)) * MICRO
+            self._prepayments.compute_cover_limit(tab, PackDemand(claim.slots, claim.all_slots))
+            * MICRO
         )
         # One pack is always admitted: `Buyer.call` funds it, or says why it cannot.
         return current_cover._replace(
@@ -352,7 +357,7 @@ class Purchases:
 
 
 def _make_run(
-    purchase: Purchase, claim: _CreditRequest, capability: bytes, held_ms: int
+    purchase: PackPurchase, claim: _CreditRequest, capability: bytes, held_ms: int
 ) -> BoughtRun:
     limit_ms = max(purchase.limit_ms, held_ms)
     asker = claim.payer.asker
@@ -371,13 +376,13 @@ def _make_run(
     )
 
 
-def _count_unfinished(job: Job) -> int:
+def _count_unfinished(job: TrackedJob) -> int:
     """The calls that a job has left, by its program's last report; 0 if that does not say."""
     report = job.record.report
     return max(0, (report.total or 0) - (report.done or 0) - (report.failed or 0))
 
 
-def _explain_budget(job: Job, needed: int) -> Problem:
+def _explain_budget(job: TrackedJob, needed: int) -> Problem:
     detail = (
         f"the job has paid {format_count(job.record.paid, 'credit')} of its budget"
         f" of {job.record.order.budget},"

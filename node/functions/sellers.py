@@ -21,11 +21,11 @@ from econode.schemas.peers import UNLISTED
 from identity.keys import compute_peer_id
 from node.calls.buyer import Buyer
 from node.calls.listings.service import Listings
-from node.calls.market import ABOVE_POSTED, FRESH_SECONDS, UNREACHED, Market
+from node.calls.market import ABOVE_POSTED, FRESH_SECONDS, UNREACHED, CallMarket
 from node.calls.prepayments import require_tabs
 from node.calls.ratings.service import Ratings
 from node.calls.service import CallService
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.functions.schemas import FunctionSeller, FunctionSellers, SellersRequest
 from node.grants.purse import ASKER
 from node.machine.beat import read_trio_ms
@@ -37,7 +37,7 @@ from node.services.readers import Readers
 from node.services.trading import describe_trading
 from node.tasks.forecasts.seller_records import SellerRecords
 from protocols.calls.rates import MICRO, Rates
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.calls.timed import compute_functions_id
 from protocols.ledger.eligibility import list_eligible
 
@@ -56,15 +56,15 @@ _COVER_MS_MIN = 1_000
 
 
 def rank_sellers(
-    market: Market, sellers: dict[bytes, FunctionSeller]
+    market: CallMarket, sellers: dict[bytes, FunctionSeller]
 ) -> tuple[FunctionSeller, ...]:
     """Sort and number the sellers, the best first. Those without slots or avoided come last."""
     now_ms = read_trio_ms()
 
     def sort_key(key: bytes) -> tuple[bool, bool, float, bytes]:
         seller = sellers[key]
-        record = market.records.get(key) or SellerRecord(key)
-        demand = award.Demand(cores=1)
+        record = market.records.get(key) or CallExperience(key)
+        demand = award.CommandDemand(cores=1)
         offer = award.AssessedBid(
             seller.rate,
             wait_s=demand.core_s * (record.estimate_finish_ppm(now_ms) - PPM) / PPM,
@@ -77,13 +77,13 @@ def rank_sellers(
     return tuple(replace(sellers[key], rank=rank) for rank, key in enumerate(ordered))
 
 
-class Sellers:
+class FunctionSellerList:
     """Lists sellers of functions, and judges their quotes. Async methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._buyer = node.services[Buyer]
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._calls = node.services[CallService]
         self._records = node.services[SellerRecords]
         self._listings = node.services[Listings]
@@ -100,7 +100,7 @@ class Sellers:
             raise Problem("invalid-request", detail, where="capability")
         return self._listings.resolve_capability(name).id
 
-    def get_market(self, native: bytes) -> Market:
+    def get_market(self, native: bytes) -> CallMarket:
         by_price = partial(self._rank_by_price_and_set_cap, native)
         market = self._buyer.get_market(compute_functions_id(native), "functions", by_price)
         market.asked_max = QUOTED_SELLERS_MAX
@@ -136,7 +136,7 @@ class Sellers:
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 
-    def count_slots(self, record: SellerRecord, needs: Needs | None) -> int:
+    def count_slots(self, record: CallExperience, needs: Needs | None) -> int:
         """The number of packs with these needs that a seller runs at once."""
         if needs is None or not any(needs.amounts):
             return record.slots
@@ -210,7 +210,7 @@ class Sellers:
         resources = self._listings.find_resources(seller)
         return resources is not None and resources.meets(needs)
 
-    async def _refresh_quotes(self, market: Market) -> None:
+    async def _refresh_quotes(self, market: CallMarket) -> None:
         """Renew stale quotes in the background. If there are none yet, wait briefly for the
         first."""
         quoted = [seller for seller in market.invited if market.records[seller].rates]
@@ -225,7 +225,7 @@ class Sellers:
     def _describe_seller(
         self,
         native: bytes,
-        market: Market,
+        market: CallMarket,
         seller: bytes,
         price: int,
         needs: Needs | None,
@@ -245,7 +245,7 @@ class Sellers:
         elif record is None or rates is None or record.paused_until_ms > read_trio_ms():
             obstacle = (record and record.note) or "it has not quoted a price"
         elif not (obstacle := self.judge(native, seller, rates)) and not is_trading:
-            tab = self._buyer.deals.get(seller).tab
+            tab = self._buyer.suppliers.get(seller).tab
             is_free = seller in self._node.own_machines and not rates.per_output
             cover_needed = max(1, rates.per_output * _COVER_MS_MIN)
             if not is_free and tab.unspent_micro + tab.credit < cover_needed:

@@ -8,12 +8,12 @@ from collections import Counter
 
 import trio
 
-from node.machine.turn import Turn
-from protocols.sharing.queue import Claim
+from node.machine.turn import PackTurns
+from protocols.sharing.queue import ResourceClaim
 from protocols.sharing.slots import ONE_SLOT, SlotQueue
 
 
-class Turns:
+class WorkerTurns:
     """Grants turns at the worker processes to buyers' packs.
 
     Ordinary tasks use the same worker processes, so a task waits for at most one turn. The next
@@ -24,24 +24,24 @@ class Turns:
     def __init__(self, slots: int) -> None:
         self.slots = slots
         self._queue = SlotQueue()
-        self._claims: dict[Turn, Claim] = {}
-        self._grants: dict[Claim, tuple[Turn, trio.Event]] = {}
+        self._claims: dict[PackTurns, ResourceClaim] = {}
+        self._grants: dict[ResourceClaim, tuple[PackTurns, trio.Event]] = {}
 
-    async def enter(self, buyer: bytes, turn: Turn, *, has_begun: bool = False) -> None:
+    async def enter(self, buyer: bytes, turn: PackTurns, *, has_begun: bool = False) -> None:
         """Wait until the pack is granted a turn. The caller must call `leave` afterwards, even if
         the wait is cancelled. A pack that has had a turn before (`has_begun`) goes ahead of its
         buyer's other packs.
         """
         turn.must_end = trio.Event()
         granted = trio.Event()
-        claim = self._claims[turn] = Claim(buyer, ONE_SLOT, is_bulk=not has_begun)
+        claim = self._claims[turn] = ResourceClaim(buyer, ONE_SLOT, is_bulk=not has_begun)
         self._grants[claim] = turn, granted
         self._queue.enter(claim)
         self._grant()
         if not granted.is_set():
             await granted.wait()
 
-    def leave(self, turn: Turn) -> None:
+    def leave(self, turn: PackTurns) -> None:
         """End a turn, or the wait for it."""
         if claim := self._claims.pop(turn, None):
             del self._grants[claim]

@@ -19,9 +19,9 @@ from pathlib import Path
 
 import trio
 
-from node.feature import Cut
-from node.grants.records import KEPT_ID, Grant, Hold
-from node.grants.store import Changes, GrantStore, HoldKey
+from node.feature import HistoryCut
+from node.grants.records import KEPT_ID, CreditHold, Grant
+from node.grants.store import GrantChanges, GrantStore, HoldKey
 from node.grants.words import explain_end, explain_limit, unauthorised
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms
@@ -58,7 +58,7 @@ class GrantBook:
         self._path = path
         grants, holds = store.read()
         self._grants = {grant.id: grant for grant in grants}
-        self.holds: dict[bytes, list[Hold]] = {}
+        self.holds: dict[bytes, list[CreditHold]] = {}
         """The holds, by the digest of their operation."""
         self._changed_grant_ids: set[int] = set()
         self._changed_holds: set[HoldKey] = set()
@@ -289,7 +289,7 @@ class GrantBook:
         grant.spent += amount
         self._changed_grant_ids.add(grant.id)
 
-    def hold(self, holds: Iterable[Hold]) -> None:
+    def hold(self, holds: Iterable[CreditHold]) -> None:
         """Record holds, which tie reserved credits to a signed operation until `settle`. Call
         `flush` before sending the operation.
         """
@@ -297,13 +297,13 @@ class GrantBook:
             self.holds.setdefault(hold.operation, []).append(hold)
             self._mark_changed(hold)
 
-    def note_executed(self, holds: Iterable[Hold]) -> None:
+    def note_executed(self, holds: Iterable[CreditHold]) -> None:
         """Mark the holds' operation as executed. Its cost is settled later."""
         for hold in holds:
             hold.executed = True
             self._mark_changed(hold)
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Mark the holds of operations that the ledger has discarded as not executed, so that the
         new history settles them. Credits that were already charged are not refunded."""
         place = cut.place
@@ -316,7 +316,7 @@ class GrantBook:
                     self._mark_changed(hold)
         await self.flush()
 
-    def settle(self, hold: Hold, cost: int) -> None:
+    def settle(self, hold: CreditHold, cost: int) -> None:
         """Charge `cost` for a hold, at most its amount, and release the rest."""
         holds = self.holds.get(hold.operation, [])
         if hold not in holds:
@@ -338,7 +338,7 @@ class GrantBook:
         async with self._write_lock:  # the database takes one caller at a time
             return await trio.to_thread.run_sync(self._store.read_maker, task)
 
-    def _mark_changed(self, hold: Hold) -> None:
+    def _mark_changed(self, hold: CreditHold) -> None:
         self._changed_holds.add((hold.operation, hold.item))
 
     def _record_new_warning(self, grant: Grant, topic: str, since_ms: int | None = None) -> bool:
@@ -377,7 +377,7 @@ class GrantBook:
             self._store.write(changes)
         self._store.close()
 
-    def _take_changes(self) -> Changes:
+    def _take_changes(self) -> GrantChanges:
         grants = self._changed_grant_ids
         self._changed_grant_ids = set()
         keys = self._changed_holds
@@ -387,13 +387,13 @@ class GrantBook:
             for operation in {operation for operation, _ in keys}
             for hold in self.holds.get(operation, ())
         }
-        return Changes(
+        return GrantChanges(
             grants={id_: copy(self._grants.get(id_)) for id_ in grants},
             holds={key: copy(holds.get(key)) for key in keys},
         )
 
     @contextmanager
-    def _handle_write_error(self, changes: Changes) -> Iterator[None]:
+    def _handle_write_error(self, changes: GrantChanges) -> Iterator[None]:
         """If writing `changes` fails in the block, keep them for next time and raise Problem."""
         try:
             yield

@@ -54,7 +54,7 @@ from protocols.ledger.task_terms import compute_escrow
 from protocols.tasks.keys import compute_key_fees
 
 
-class Part(NamedTuple):
+class CostPart(NamedTuple):
     """One part of an operation's cost: at most `most` credits.
 
     `subject` is the id of the task, auction or other thing that is paid for. It is empty if that id
@@ -85,14 +85,14 @@ class CellShare(NamedTuple):
         return cls(*msgspec.msgpack.decode(subject))
 
 
-def list_parts(place: Place, body: AnyBody) -> list[Part]:
+def list_parts(place: Place, body: AnyBody) -> list[CostPart]:
     """The parts of the most that `body` may cost in the committee's present state, fee first.
 
     An auction has a part even if it costs nothing, because its hold records which token began it.
     """
     state = place.chain.state
     is_answer = place.committee.rules.free_answers and isinstance(body, ANSWERS)
-    fee = Part("answer" if is_answer else "fee", state.parameters.operation_fee)
+    fee = CostPart("answer" if is_answer else "fee", state.parameters.operation_fee)
     return [
         part
         for part in (fee, *_list_parts_beyond_fee(place, body))
@@ -100,30 +100,30 @@ def list_parts(place: Place, body: AnyBody) -> list[Part]:
     ]
 
 
-def _list_parts_beyond_fee(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one branch for each type)
+def _list_parts_beyond_fee(place: Place, body: AnyBody) -> list[CostPart]:  # noqa: C901 (one branch for each type)
     state = place.chain.state
     match body:
         case Transfer() | Export() | Bond():
-            return [Part("sum", body.amount)]
+            return [CostPart("sum", body.amount)]
         case JoinCommittee() | Volunteer():
-            return [Part("sum", body.bond)]
+            return [CostPart("sum", body.bond)]
         case ConsentCommittee():
             shares = (
                 proposal.bond + proposal.free
                 for proposal in state.proposals()
                 if proposal.committee == body.committee
             )
-            return [Part("sum", share) for share in shares]
+            return [CostPart("sum", share) for share in shares]
         case OpenTasks():
-            tasks = (Part("task", compute_task_cost_max(place, spec)) for spec in body.tasks)
-            return [*tasks, Part("pool", body.pool)]
+            tasks = (CostPart("task", compute_task_cost_max(place, spec)) for spec in body.tasks)
+            return [*tasks, CostPart("pool", body.pool)]
         case OpenAuction():
-            return [Part("auction", _compute_opening_cost(place, body.terms))]
+            return [CostPart("auction", _compute_opening_cost(place, body.terms))]
         case PayAll():
-            return [Part("sum", sum(payment.amount for payment in body.payments))]
+            return [CostPart("sum", sum(payment.amount for payment in body.payments))]
         case Transfers():
             fees = (len(body.payments) - 1) * state.parameters.operation_fee
-            return [Part("sum", fees + sum(payment.amount for payment in body.payments))]
+            return [CostPart("sum", fees + sum(payment.amount for payment in body.payments))]
         case WriteCell(value=bytes(value)):
             old_cell = state.books.cells.get(body.owner, body.name, state.time_ms)
             own_deposit = (
@@ -132,21 +132,21 @@ def _list_parts_beyond_fee(place: Place, body: AnyBody) -> list[Part]:  # noqa: 
             if old_cell and old_cell.ends_ms and body.expected is None:
                 own_deposit = 0  # the old value may expire first; a full deposit is then due
             subject = CellShare(body.owner, body.name, own_deposit).encode()
-            return [Part("cell", max(0, compute_deposit(value) - own_deposit), subject)]
+            return [CostPart("cell", max(0, compute_deposit(value) - own_deposit), subject)]
         case Prepay():
             paid = count_prepaid(state.books.cells, place.node.key.public, body.to, body.purpose)
-            return [Part("sum", body.amount + (0 if paid else PREPAID_DEPOSIT))]
+            return [CostPart("sum", body.amount + (0 if paid else PREPAID_DEPOSIT))]
         case NameWriter(may_write=True):
-            return [Part("sum", RECORD_DEPOSIT)]
+            return [CostPart("sum", RECORD_DEPOSIT)]
         case OpenPoll(terms):
             bonded_accounts = VOTERS_MAX if place.light else len(polls.list_bonded(state.books))
             naming_fees = terms.voters // NAMED_MAX * state.parameters.operation_fee
             poll_cost = sum(polls.compute_cost(state.books, terms.voters or bonded_accounts))
-            return [Part("sum", naming_fees + poll_cost)]
+            return [CostPart("sum", naming_fees + poll_cost)]
         case NameDelegate(bytes()):
-            return [Part("sum", polls.DELEGATE_DEPOSIT)]
+            return [CostPart("sum", polls.DELEGATE_DEPOSIT)]
         case OpenVariable():
-            return [Part("variable", body.terms.pool)]
+            return [CostPart("variable", body.terms.pool)]
         case CommitAuctionBid(commitment=bytes()) | PlaceBid() | AcceptPrice():
             view = state.get_auction(body.auction)
             return [] if view is None else _list_bid_parts(place, view, body)
@@ -169,7 +169,7 @@ def _compute_opening_cost(place: Place, terms: AuctionTerms) -> int:
 
 def _list_bid_parts(
     place: Place, view: AuctionView, body: CommitAuctionBid | PlaceBid | AcceptPrice
-) -> list[Part]:
+) -> list[CostPart]:
     """The parts of a bid's cost.
 
     These are the credits that it locks, the fee for revealing a committed bid, and the deposit due
@@ -179,16 +179,16 @@ def _list_bid_parts(
     locked = compute_bid_deposit(state.parameters, view.terms)
     if view.terms.direction == "forward" and not isinstance(body, CommitAuctionBid):
         locked = body.price if isinstance(body, PlaceBid) else body.limit
-    parts = [Part("auction", locked, view.auction)]
+    parts = [CostPart("auction", locked, view.auction)]
     if isinstance(body, CommitAuctionBid):
-        parts.append(Part("sum", state.parameters.operation_fee))
+        parts.append(CostPart("sum", state.parameters.operation_fee))
     variable = find_right(state.variables(), view.auction)
     if variable is not None:
-        parts.append(Part("deposit", variable.terms.deposit, view.auction))
+        parts.append(CostPart("deposit", variable.terms.deposit, view.auction))
     return parts
 
 
-def name_subject(place: Place, part: Part, nonce: int, index: int) -> bytes:
+def name_subject(place: Place, part: CostPart, nonce: int, index: int) -> bytes:
     """The id of the task, auction or other thing that a part pays for, given the operation's nonce.
 
     `index` is the part's number among those of its kind. A pool of credits that several tasks share

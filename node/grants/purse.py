@@ -13,9 +13,9 @@ from typing import NamedTuple
 import trio
 
 from node.grants.book import GrantBook
-from node.grants.costs import Part, list_parts, name_subject
-from node.grants.records import Grant, Hold
-from node.pbft.account import Ordered
+from node.grants.costs import CostPart, list_parts, name_subject
+from node.grants.records import CreditHold, Grant
+from node.pbft.account import SubmittedOperation
 from node.place import Place
 from node.problem import Problem
 from protocols.ledger.operations.operation import AnyBody
@@ -24,7 +24,7 @@ _ANSWER_WAIT_SECONDS = 30.0
 PAUSE_SECONDS = 0.1
 """The pause between two attempts to sign while too many operations are pending."""
 
-Keep = Callable[[Ordered], Awaitable[None]]
+Keep = Callable[[SubmittedOperation], Awaitable[None]]
 """Keeps a signed operation on disk; called before it is sent."""
 
 
@@ -48,7 +48,7 @@ def get_agent() -> Asker | None:
     return asker if asker is not None and asker.is_agent else None
 
 
-async def submit(place: Place, body: AnyBody, keep: Keep | None = None) -> Ordered:
+async def submit(place: Place, body: AnyBody, keep: Keep | None = None) -> SubmittedOperation:
     """`Account.submit` within the token's limit.
 
     Raises Problem, and signs nothing, if the operation may cost more than the token has left.
@@ -66,7 +66,9 @@ async def submit(place: Place, body: AnyBody, keep: Keep | None = None) -> Order
     return ordered
 
 
-async def cancel(place: Place, body: AnyBody, book: GrantBook, grant: int | None) -> Ordered:
+async def cancel(
+    place: Place, body: AnyBody, book: GrantBook, grant: int | None
+) -> SubmittedOperation:
     """Submit a task's cancellation, and charge its fee to `grant`, the token that began the job.
 
     If that token is revoked, expired or at its limit, the task is cancelled without charging it,
@@ -84,7 +86,7 @@ async def cancel(place: Place, body: AnyBody, book: GrantBook, grant: int | None
 
 
 @asynccontextmanager
-async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
+async def reserving(place: Place, parts: list[CostPart]) -> AsyncIterator[Keep]:
     """Reserve the parts against the request's token during the block. Raises Problem.
 
     Yields a function that ties the reservation to a signed operation, until `Settler` learns its
@@ -99,7 +101,7 @@ async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
     amount = sum(part.most for part in parts)
     is_held = False
 
-    async def hold(ordered: Ordered) -> None:
+    async def hold(ordered: SubmittedOperation) -> None:
         nonlocal is_held
         is_held = True
         book.hold(_make_holds(place, grant, parts, ordered))
@@ -130,15 +132,17 @@ async def _wait_for_fee(book: GrantBook, grant: Grant, fee: int) -> None:
             await trio.sleep(PAUSE_SECONDS)
 
 
-async def _record_no_holds(_: Ordered) -> None:
+async def _record_no_holds(_: SubmittedOperation) -> None:
     """Record no holds: the owner has no limit."""
 
 
-def _make_holds(place: Place, grant: Grant, parts: list[Part], ordered: Ordered) -> Iterator[Hold]:
+def _make_holds(
+    place: Place, grant: Grant, parts: list[CostPart], ordered: SubmittedOperation
+) -> Iterator[CreditHold]:
     operation = ordered.request.operation
     counts_by_kind = Counter[str]()
     for item, part in enumerate(parts):
-        yield Hold(
+        yield CreditHold(
             operation=ordered.request.digest,
             item=item,
             grant=grant.id,

@@ -1,4 +1,5 @@
-"""The records of an API access token (`Grant`), and of its reservations of credits (`Hold`)."""
+"""The records of an API access token (`Grant`), and of its reservations of credits
+(`CreditHold`)."""
 
 from collections.abc import Callable
 from typing import Literal, NamedTuple
@@ -82,7 +83,7 @@ class Grant(msgspec.Struct, kw_only=True):
         return self.began_ms + PERIODS_MS[self.period]
 
 
-class Hold(msgspec.Struct, kw_only=True):
+class CreditHold(msgspec.Struct, kw_only=True):
     """A reservation of `most` credits for one part (`item`) of an operation's cost.
 
     `position` is where the committee's log stood when the operation was signed.

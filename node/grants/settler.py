@@ -14,7 +14,7 @@ from crdt.facts import CellEnded, CellWritten, Fact, KeyGiven, PoolSplit, TermEn
 from identity.errors import InvalidBytes
 from node.grants.book import GrantBook
 from node.grants.costs import CellShare
-from node.grants.records import Hold
+from node.grants.records import CreditHold
 from node.ledger import funding_notes
 from node.ledger.operations import find_operation, has_gap
 from node.pbft.account import find_rejected
@@ -24,7 +24,7 @@ from node.problem import Problem
 from protocols.ledger.auction_model import AuctionView
 from protocols.ledger.market_model import compute_right_id, find_right
 from protocols.ledger.operations.cells import WriteCell
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 LOOK_SECONDS = 5.0
 """The longest time between two passes over the open holds."""
@@ -48,7 +48,7 @@ class Settler(Woken):
         them in any batch. The next pass searches the stored log for them.
         """
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if not self._book.holds:
             return
         own = [digest for digest in executed.operation_digests if digest in self._book.holds]
@@ -80,7 +80,7 @@ class Settler(Woken):
                     self._book.settle(hold, 0)
                 seen.add((hold.subject, hold.grant))
 
-    def _is_deposit_returned(self, place: Place, hold: Hold) -> bool:
+    def _is_deposit_returned(self, place: Place, hold: CreditHold) -> bool:
         """Whether the cell deposit that a hold covers has been returned to this account.
 
         False while one of this node's writes to that cell is pending, since that write may lock the
@@ -131,7 +131,7 @@ class Settler(Woken):
 
     # --- operations ---------------------------------------------------------------------------
 
-    def _is_nonce_used(self, place: Place, hold: Hold) -> bool:
+    def _is_nonce_used(self, place: Place, hold: CreditHold) -> bool:
         """Whether the hold's operation, or another one with its nonce, was executed."""
         return place.chain.get_next_nonce(self._node.key.public) > hold.nonce
 
@@ -147,7 +147,7 @@ class Settler(Woken):
             elif hold.kind == "sum":
                 self._book.settle(hold, hold.most)
 
-    async def _search_log(self, place: Place, hold: Hold) -> None:
+    async def _search_log(self, place: Place, hold: CreditHold) -> None:
         """Search the stored log for an operation whose nonce was used without the settler seeing
         it.
 
@@ -179,7 +179,7 @@ class Settler(Woken):
 
     # --- what has ended -----------------------------------------------------------------------
 
-    def _has_ended(self, place: Place, hold: Hold, holds: list[Hold]) -> bool:
+    def _has_ended(self, place: Place, hold: CreditHold, holds: list[CreditHold]) -> bool:
         """Whether the hold's cost is final. `holds` are all holds of its operation."""
         state = place.chain.state
         me = self._node.key.public
@@ -200,7 +200,7 @@ class Settler(Woken):
                 return variable is None or (variable.stage != "auction" and variable.holder != me)
         return True
 
-    async def _compute_cost(self, place: Place, hold: Hold) -> int | None:
+    async def _compute_cost(self, place: Place, hold: CreditHold) -> int | None:
         """The hold's real cost; None while that is not known."""
         if hold.kind == "cell":
             return 0
@@ -216,7 +216,7 @@ class Settler(Woken):
             return sum(_sum_paid(fact, self._node.key.public) for fact in facts)
         return hold.most
 
-    def _has_later_bid(self, hold: Hold) -> bool:
+    def _has_later_bid(self, hold: CreditHold) -> bool:
         """Whether a later bid in the same auction has replaced this hold's bid."""
         return any(
             other.subject == hold.subject and other.kind == hold.kind and other.nonce > hold.nonce
@@ -224,7 +224,7 @@ class Settler(Woken):
             for other in holds
         )
 
-    async def _read_facts(self, place: Place, hold: Hold) -> list[Fact]:
+    async def _read_facts(self, place: Place, hold: CreditHold) -> list[Fact]:
         """The facts in the log about the hold's subject, since its operation was signed."""
         filters: dict[str, Any] = {"task": hold.subject}
         if hold.kind == "pool":
@@ -242,7 +242,7 @@ class Settler(Woken):
             after = (rows[-1].position, rows[-1].item) if len(rows) == FACTS_PAGE else None
         return matches
 
-    async def _read_funding_cost(self, hold: Hold) -> int | None:
+    async def _read_funding_cost(self, hold: CreditHold) -> int | None:
         """The net credits that a funding (a payment for tasks in another committee) has cost: those
         sent there minus those returned. None until the funding has ended.
         """

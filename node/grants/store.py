@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import astuple, replace
 
-from node.grants.records import Grant, Hold
+from node.grants.records import CreditHold, Grant
 from node.machine.database import explain_damage, open_private
 from node.problem import Problem
 
@@ -64,11 +64,11 @@ HoldKey = tuple[bytes, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Changes:
+class GrantChanges:
     """The rows to write; a value of None deletes its row."""
 
     grants: Mapping[int, Grant | None]
-    holds: Mapping[HoldKey, Hold | None]
+    holds: Mapping[HoldKey, CreditHold | None]
 
 
 class GrantStore:
@@ -85,7 +85,7 @@ class GrantStore:
         except (OSError, sqlite3.Error) as error:
             raise self._explain(error) from None
 
-    def read(self) -> tuple[list[Grant], list[Hold]]:
+    def read(self) -> tuple[list[Grant], list[CreditHold]]:
         """All tokens and holds. Raises Problem."""
         try:
             grants = self._db.execute("SELECT * FROM grants ORDER BY created_ms, id").fetchall()
@@ -99,7 +99,10 @@ class GrantStore:
                     fields[table] = [name for (name,) in self._db.execute(query, (fields["id"],))]
             return (
                 [_from_stored(msgspec.convert(fields, Grant)) for fields in grant_fields],
-                [msgspec.convert(_name(Hold, row), Hold, strict=False) for row in holds],
+                [
+                    msgspec.convert(_name(CreditHold, row), CreditHold, strict=False)
+                    for row in holds
+                ],
             )
         except (sqlite3.Error, msgspec.ValidationError) as error:
             raise self._explain(error) from None
@@ -112,7 +115,7 @@ class GrantStore:
         except sqlite3.Error as error:
             raise self._explain(error) from None
 
-    def write(self, changes: Changes) -> None:
+    def write(self, changes: GrantChanges) -> None:
         """Write the changes in one durable transaction. After sqlite3.Error nothing has changed."""
         if not changes.grants and not changes.holds:
             return
@@ -144,7 +147,7 @@ class GrantStore:
     def close(self) -> None:
         self._db.close()
 
-    def _add_makers(self, holds: Sequence[Hold]) -> None:
+    def _add_makers(self, holds: Sequence[CreditHold]) -> None:
         self._replace("task_makers", [(None, hold.subject, hold.grant) for hold in holds])
         if holds:
             self._db.execute(

@@ -13,7 +13,7 @@ import msgspec
 
 from node.problem import Problem
 from node.text.files import find_typeset, read_text
-from protocols.extras.ask.rules import RULES, Rule
+from protocols.extras.ask.rules import RULES, AskRule
 
 RULES_BYTES_MAX = 16 * 1024
 _REMEDY = (
@@ -21,7 +21,7 @@ _REMEDY = (
 )
 
 
-def load_rules(path: Path) -> Sequence[Rule]:
+def load_rules(path: Path) -> Sequence[AskRule]:
     """The rules in the file, or the built-in rules if the file is missing. Raises Problem."""
     try:
         text = read_text(path, RULES_BYTES_MAX)
@@ -38,11 +38,11 @@ def load_rules(path: Path) -> Sequence[Rule]:
     rows = document.pop("rules", None)
     if document or not isinstance(rows, list) or not rows:
         raise _make_problem("the file must contain only `rules`, a list of rows", str(path))
-    rules: dict[str, Rule] = {}
+    rules: dict[str, AskRule] = {}
     for number, row in enumerate(rows, 1):
         where = f"{path}, rule {number}"
         try:
-            rule = msgspec.convert(row, Rule)
+            rule = msgspec.convert(row, AskRule)
         except msgspec.ValidationError as error:
             raise _make_problem(str(error).replace(" - at `$.", " in `"), where) from None
         if rule.name in rules:
@@ -51,13 +51,13 @@ def load_rules(path: Path) -> Sequence[Rule]:
     return tuple(rules.values())
 
 
-def render_rules(rules: Sequence[Rule]) -> list[str]:
+def render_rules(rules: Sequence[AskRule]) -> list[str]:
     """The lines of a file with these rules."""
     head = "# The first row that fits a request decides. docs/extras/ask.md explains the columns."
     return [head, "rules = [", *map(_render_rule, rules), "]"]
 
 
-def _render_rule(rule: Rule) -> str:
+def _render_rule(rule: AskRule) -> str:
     columns = msgspec.to_builtins(rule).items()
     cells = (f"{name} = {json.dumps(value, ensure_ascii=False)}" for name, value in columns)
     return f"  {{ {', '.join(cells)} }},"

@@ -14,7 +14,7 @@ from econode.machine.syncing import write_atomic
 from econode.runtime.function_call import TOLERANCE
 from node import file_stats
 from node.home.buyers import split_buyers
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.home.config_file import CONFIG_BYTES_MAX, load_config, render_table
 from node.home.folder import Home
 from node.native import promise as native
@@ -23,14 +23,14 @@ from node.scripts import python, wasm
 from node.text.files import read_text
 from protocols.ledger.named_rules import get_rules
 
-FILE_STATS = Capability(
+FILE_STATS = CapabilityConfig(
     name=file_stats.NAME,
     version=file_stats.VERSION,
     kind="python",
     target=file_stats.TARGET,
     specification=file_stats.SPECIFICATION,
 )
-PYTHON = Capability(
+PYTHON = CapabilityConfig(
     name=python.NAME,
     version=python.VERSION,
     kind="python",
@@ -38,7 +38,7 @@ PYTHON = Capability(
     specification=python.SPECIFICATION,
     price_per_second=1,
 )
-WASM = Capability(
+WASM = CapabilityConfig(
     name=wasm.NAME,
     version=wasm.VERSION,
     kind="python",
@@ -51,7 +51,7 @@ BUILT_IN = {capability.name: capability for capability in (FILE_STATS, PYTHON, W
 
 They are offered to all buyers, unless the owner lists the buyers.
 """
-NATIVE = Capability(
+NATIVE = CapabilityConfig(
     name=native.NAME,
     version=native.VERSION,
     kind="python",
@@ -75,7 +75,7 @@ It is half the default price, because under those rules a seller without reputat
 
 def list_new_offers(
     config_path: Path, names: Iterable[str], buyers: str | None = None
-) -> list[Capability]:
+) -> list[CapabilityConfig]:
     """The built-in capabilities among `names` that config.toml, if it exists, does not offer yet.
 
     `buyers` is the value of the option --buyers. Raises Problem, for example for a name that is
@@ -125,7 +125,7 @@ def list_new_offers(
     return [msgspec.structs.replace(OFFERABLE[name], buyers=buyer_names) for name in new_names]
 
 
-def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:
+def price_offers(offers: Iterable[CapabilityConfig], home: Home) -> list[CapabilityConfig]:
     """Price the offers so that a new node can win tasks under the rules of the home's network."""
     if not home.genesis_path.exists():
         return list(offers)
@@ -135,7 +135,7 @@ def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:
     return [msgspec.structs.replace(capability, price_base=NEWCOMER_PRICE) for capability in offers]
 
 
-def add_offers(config_path: Path, offers: Iterable[Capability]) -> None:
+def add_offers(config_path: Path, offers: Iterable[CapabilityConfig]) -> None:
     """Append these offers to config.toml. Raises Problem."""
     tables = [render_table("capability", capability) for capability in offers]
     text = "".join([read_text(config_path, CONFIG_BYTES_MAX), *tables])

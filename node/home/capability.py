@@ -19,7 +19,7 @@ from crdt.facts.votes import AnswerForm
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity import cbor
 from identity.errors import EconodeError
-from node.home.config import Capability, Config
+from node.home.config import CapabilityConfig, Config
 from node.home.file_command import FileCommand, InvalidParameter, parse_command
 from node.native import promise as native
 from node.sandbox.packages.interpreters import OWN, Interpreter
@@ -38,11 +38,11 @@ class InvalidCapability(EconodeError):
     """A capability's description that cannot be used; the message says what is wrong."""
 
 
-class HostedFileCommand(Capability, frozen=True, kw_only=True):
+class HostedFileCommand(CapabilityConfig, frozen=True, kw_only=True):
     """A command with input and output files, which `econode serve` offers through the node."""
 
 
-class OtherPython(Capability, frozen=True, kw_only=True):
+class OtherPython(CapabilityConfig, frozen=True, kw_only=True):
     """A copy of the capability `native` that runs buyers' functions in another minor version of
     Python than the node's.
     """
@@ -203,7 +203,7 @@ def compute_id(
     return hashlib.sha256(cbor.encode(description)).digest()
 
 
-def make_spec(item: Capability) -> CapabilitySpec:
+def make_spec(item: CapabilityConfig) -> CapabilitySpec:
     """Validate a [[capability]] table, and convert it to the form that the node runs and offers."""
     version, specification = upgrade_specification(item.target, item.version, item.specification)
     interpreter = OWN
@@ -232,7 +232,7 @@ def make_spec(item: Capability) -> CapabilitySpec:
     )
 
 
-def make_judge(capability: Capability, spec: CapabilitySpec) -> CapabilitySpec | None:
+def make_judge(capability: CapabilityConfig, spec: CapabilitySpec) -> CapabilitySpec | None:
     """The program that scores other sellers' results of `spec`, as a capability; None if not set.
 
     Its kind (command, http or python) is inferred from the form of the setting `judge`.

@@ -9,17 +9,24 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from node.home.config_calls import SERVERS_MAX, AliasName, AliasTarget, Calls, ModelServer, Panel
+from node.home.config_calls import (
+    SERVERS_MAX,
+    AliasName,
+    AliasTarget,
+    CallsConfig,
+    ModelServer,
+    Panel,
+)
 from node.home.config_network import ADDRESSES_MAX, PEERS_MAX
-from node.home.config_network import Network as Network
+from node.home.config_network import NetworkConfig as NetworkConfig
 from node.home.config_network import RelaySection as RelaySection
 from node.home.config_section import AnyStrategyName, Credits, Meta
 from node.home.config_section import Section as Section
-from node.home.config_sharing import Sharing
+from node.home.config_sharing import SharingConfig
 from node.home.config_trade import TRADES_MAX
-from node.home.config_trade import Capability as Capability
+from node.home.config_trade import CapabilityConfig as CapabilityConfig
 from node.home.config_trade import Sell as Sell
-from node.home.config_trade import Want as Want
+from node.home.config_trade import WantConfig as WantConfig
 
 CAPABILITIES_MAX = 64
 COMMITTEES_MAX = 16
@@ -144,7 +151,7 @@ class ApiSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     ] = 256
 
 
-class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class AgentConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Whether and how this node bids for work."""
 
     enabled: Annotated[
@@ -251,7 +258,7 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     ] = ()
 
 
-class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class LimitsConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Resource limits for one run of a capability. A run that exceeds them fails, not the node."""
 
     wall_s: Annotated[
@@ -419,7 +426,7 @@ class Consensus(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     ] = False
 
 
-class Log(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class LogConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Logging, to standard error and (the latest lines) to node.log."""
 
     level: Annotated[
@@ -448,7 +455,7 @@ class Log(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     ] = 600
 
 
-class Committees(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class CommitteesConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Participation in the network's other committees."""
 
     follow: Annotated[
@@ -476,7 +483,7 @@ class Committees(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     ] = 10_000
 
 
-class Rules(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class RulesConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A member's standing consent to changes of the rules and of the seats."""
 
     consent: Annotated[
@@ -504,7 +511,7 @@ class Rules(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     ] = True
 
 
-class Growth(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class GrowthConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Consent in advance to further committees, which form when tasks wait."""
 
     peers: Annotated[
@@ -568,21 +575,21 @@ class Growth(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
 class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """All of config.toml."""
 
-    network: Network = msgspec.field(default_factory=Network)
+    network: NetworkConfig = msgspec.field(default_factory=NetworkConfig)
     relay: RelaySection = msgspec.field(default_factory=RelaySection)
     api: ApiSection = msgspec.field(default_factory=ApiSection)
-    agent: Agent = msgspec.field(default_factory=Agent)
-    sharing: Sharing = msgspec.field(default_factory=Sharing)
-    limits: Limits = msgspec.field(default_factory=Limits)
+    agent: AgentConfig = msgspec.field(default_factory=AgentConfig)
+    sharing: SharingConfig = msgspec.field(default_factory=SharingConfig)
+    limits: LimitsConfig = msgspec.field(default_factory=LimitsConfig)
     storage: Storage = msgspec.field(default_factory=Storage)
     ledger: LedgerSection = msgspec.field(default_factory=LedgerSection)
     consensus: Consensus = msgspec.field(default_factory=Consensus)
-    committees: Committees = msgspec.field(default_factory=Committees)
-    growth: Growth = msgspec.field(default_factory=Growth)
-    rules: Rules = msgspec.field(default_factory=Rules)
-    calls: Calls = msgspec.field(default_factory=Calls)
-    log: Log = msgspec.field(default_factory=Log)
-    capability: Annotated[tuple[Capability, ...], Meta(max_length=CAPABILITIES_MAX)] = ()
-    want: Annotated[tuple[Want, ...], Meta(max_length=TRADES_MAX)] = ()
+    committees: CommitteesConfig = msgspec.field(default_factory=CommitteesConfig)
+    growth: GrowthConfig = msgspec.field(default_factory=GrowthConfig)
+    rules: RulesConfig = msgspec.field(default_factory=RulesConfig)
+    calls: CallsConfig = msgspec.field(default_factory=CallsConfig)
+    log: LogConfig = msgspec.field(default_factory=LogConfig)
+    capability: Annotated[tuple[CapabilityConfig, ...], Meta(max_length=CAPABILITIES_MAX)] = ()
+    want: Annotated[tuple[WantConfig, ...], Meta(max_length=TRADES_MAX)] = ()
     sell: Annotated[tuple[Sell, ...], Meta(max_length=TRADES_MAX)] = ()
     model_server: Annotated[tuple[ModelServer, ...], Meta(max_length=SERVERS_MAX)] = ()

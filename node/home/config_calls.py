@@ -21,7 +21,7 @@ _NAMED_MAX = 1_000
 Price = Annotated[int, Meta(ge=0, le=10**12)]
 
 
-class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class CallsConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Direct calls: the sellers and prices that this node accepts, and its limits as a seller."""
 
     sellers: Annotated[

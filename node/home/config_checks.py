@@ -15,7 +15,14 @@ from identity import keys
 from identity.errors import EconodeError
 from node.home.addresses import has_port_zero
 from node.home.buyers import parse_buyers
-from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
+from node.home.config import (
+    MEMORY_BYTES_MIN,
+    ApiSection,
+    CapabilityConfig,
+    Config,
+    Sell,
+    WantConfig,
+)
 from node.home.config_sharing import GRANT_KEYS
 from node.home.own_strategies import check_strategies
 from node.machine.installation import check_extra
@@ -201,7 +208,7 @@ def _check_growth(config: Config, locate: Place) -> None:
         )
 
 
-def _check_trades(name: str, items: Sequence[Want | Sell], locate: Place) -> None:
+def _check_trades(name: str, items: Sequence[WantConfig | Sell], locate: Place) -> None:
     for number, item in enumerate(items):
         if any(other.lots == item.lots for other in items[:number]):
             raise Problem(
@@ -263,7 +270,7 @@ def _check_duration(text: str, where: str) -> None:
         raise Problem("invalid-config", str(error), where=where, remedy=remedy) from None
 
 
-def _check_capability(item: Capability, number: int, locate: Place) -> None:
+def _check_capability(item: CapabilityConfig, number: int, locate: Place) -> None:
     """Validate a capability by building it as a starting node does, so that both agree."""
     from node.home.capability import (
         InvalidCapability,
@@ -308,7 +315,7 @@ def _check_capability(item: Capability, number: int, locate: Place) -> None:
         ) from None
 
 
-def _check_native(item: Capability, number: int, locate: Place) -> None:
+def _check_native(item: CapabilityConfig, number: int, locate: Place) -> None:
     if item.tolerance is None:
         raise Problem(
             "invalid-config",
@@ -327,7 +334,7 @@ def _check_native(item: Capability, number: int, locate: Place) -> None:
 
 
 def find_missing(
-    item: Capability, folder: Path, find_place: Callable[[str], str]
+    item: CapabilityConfig, folder: Path, find_place: Callable[[str], str]
 ) -> Problem | None:
     """The Problem if a capability or its judge needs something that this machine lacks; else None.
 

@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 from econode.text.quantities import Unclear
-from node.home.config import NEW_HOME, Capability, Config, Section, Sell, Want
+from node.home.config import NEW_HOME, CapabilityConfig, Config, Section, Sell, WantConfig
 from node.home.config_calls import ModelServer
 from node.home.config_checks import Place, check_config, check_machine, find_missing
 from node.home.config_lines import Trail, find_line, find_lines
@@ -48,8 +48,8 @@ _get_type_hints = cache(typing.get_type_hints)
 _COMMENT_COLUMNS = 96
 _INVALID = "invalid-config"
 _TABLES: dict[str, type[Section]] = {
-    "capability": Capability,
-    "want": Want,
+    "capability": CapabilityConfig,
+    "want": WantConfig,
     "sell": Sell,
     "model_server": ModelServer,
 }
@@ -99,7 +99,7 @@ def render_table(name: str, content: Section) -> str:
     return "\n".join(["", f"[[{name}]]", *lines, ""])
 
 
-class Setting(msgspec.Struct, frozen=True):
+class ConfigSetting(msgspec.Struct, frozen=True):
     """A key's effective value, with its default and its description (`reason`).
 
     `origin` is `default`, the line of the file, the environment variable, or the flag.
@@ -147,7 +147,7 @@ def list_missing(path: Path, config: Config) -> list[Problem]:
 
 def load_settings(
     path: Path, environment: Mapping[str, str] | None = None, flags: Iterable[str] = ()
-) -> list[Setting]:
+) -> list[ConfigSetting]:
     """Every key with its effective value and its origin, followed by the [[name]] tables.
 
     Raises Problem as `load_config` does.
@@ -163,13 +163,15 @@ def load_settings(
             if origin == _FILE_ORIGIN:
                 origin += f", line {lines[name, field.name]}"
             default = msgspec.to_builtins(field.default)
-            settings.append(Setting(f"{name}.{field.name}", value, origin, default, field.reason))
+            settings.append(
+                ConfigSetting(f"{name}.{field.name}", value, origin, default, field.reason)
+            )
     for name in _TABLES:
         for number, item in enumerate(getattr(config, name), 1):
             line = lines.get((name, number - 1), lines.get((name,)))
             origin = f"{_FILE_ORIGIN}, line {line}"
             value = msgspec.to_builtins(item)
-            settings.append(Setting(f"{name}[{number}]", value, origin, None, ""))
+            settings.append(ConfigSetting(f"{name}[{number}]", value, origin, None, ""))
     return settings
 
 

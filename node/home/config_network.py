@@ -15,7 +15,7 @@ MultiaddrText = Annotated[
 ]
 
 
-class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class NetworkConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Listening addresses and peer addresses."""
 
     listen: Annotated[

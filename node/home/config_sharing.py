@@ -12,7 +12,7 @@ FOLDER_NAME = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}"
 GRANT_KEYS = ("free", "network", "gpu", "index")
 
 
-class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class SharingConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When and for whom this machine works. `econode share` changes it on the running node."""
 
     priority: Annotated[

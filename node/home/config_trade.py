@@ -18,7 +18,7 @@ _LOTS = (
 )
 
 
-class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class CapabilityConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A named function, bytes to bytes, that this node's agent offers; one [[capability]] each."""
 
     name: Annotated[
@@ -172,7 +172,7 @@ _OwnStrategy = Annotated[
 ]
 
 
-class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class WantConfig(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Lots that this node's agent buys automatically in general auctions; one [[want]] each."""
 
     lots: Annotated[LotPatterns, Meta(min_length=1, max_length=TRADES_MAX, description=_LOTS)]

@@ -7,13 +7,13 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from econode.agents.pricing import SHIPPED_STRATEGIES
-from node.home.config import Agent, Capability, Config
+from node.home.config import AgentConfig, CapabilityConfig, Config
 from node.home.config_lines import Trail
 from node.native import promise as native
 from node.problem import Problem
 
 
-def choose_strategy(agent: Agent, item: Capability) -> str:
+def choose_strategy(agent: AgentConfig, item: CapabilityConfig) -> str:
     """The name of a capability's strategy. Time is sold at a posted rate, so a capability that is
     sold by time does not inherit an own strategy from [agent]."""
     if item.strategy is not None:
@@ -73,5 +73,5 @@ def list_missing_strategies(
             )
 
 
-def _is_sold_by_time(item: Capability) -> bool:
+def _is_sold_by_time(item: CapabilityConfig) -> bool:
     return item.target == native.TARGET or bool(item.price_per_run_second)

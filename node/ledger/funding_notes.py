@@ -17,7 +17,7 @@ ENDED: tuple[Stage, ...] = ("done", "failed")
 NOTE_BYTES_MAX = OPERATION_BYTES_MAX + 64 * 1024
 
 
-class Funding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class FundingNote(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Moves `amount` credits from `source` to `target`, pays `tasks` there, returns the rest.
 
     Its stages: `leaving` (the export is being ordered), `crossing` (the transfer is pending),
@@ -53,10 +53,10 @@ class Funding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     reason: str = ""
 
 
-def encode(funding: Funding) -> bytes:
+def encode(funding: FundingNote) -> bytes:
     return schema.encode(funding)
 
 
-def decode(data: bytes) -> Funding:
+def decode(data: bytes) -> FundingNote:
     """Raises InvalidBytes for a damaged note."""
-    return schema.decode(data, Funding, size_max=NOTE_BYTES_MAX)
+    return schema.decode(data, FundingNote, size_max=NOTE_BYTES_MAX)

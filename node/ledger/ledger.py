@@ -57,7 +57,7 @@ from node.ledger.troubles import Troubles
 from node.logger.lines import about
 from node.machine.disk_words import describe
 from protocols.ledger.chain import Chain
-from protocols.step import ChunkFetched, Snapshot, TransferBegun, Transferred
+from protocols.step import ChunkFetched, StateSnapshot, TransferBegun, Transferred
 
 __all__ = ["ExecutedBatch", "FactProof", "FactRow", "Ledger", "LedgerError", "LedgerFull"]
 
@@ -266,10 +266,10 @@ class Ledger(LedgerReader):
         row = (committee, position, certificate)
         self._put(len(certificate), lambda rows: rows.add("certificates", row))
 
-    async def keep_state(self, event: Snapshot | TransferBegun | ChunkFetched) -> None:
+    async def keep_state(self, event: StateSnapshot | TransferBegun | ChunkFetched) -> None:
         """Queue a snapshot, or a step of a snapshot's download, once the queue has room."""
         match event:
-            case Snapshot():
+            case StateSnapshot():
                 await self._enqueue_transaction(
                     len(event.state), partial(build_snapshot, event, self._retention_ms)
                 )

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from crdt.items import read_begin
-from crdt.replica import Change, ProvenEntry, Replica
+from crdt.replica import EntryWithProof, MergeEffect, Replica
 from node.ledger.ledger import Ledger
 
 READ_ENTRIES = 256
@@ -16,7 +16,9 @@ _ADVANCE_LOG_START = (
 _DELETE_ENTRIES = "DELETE FROM log_entries WHERE author = ? AND position < ?"
 
 
-async def replay_log(ledger: Ledger, author: bytes, replica: Replica) -> AsyncGenerator[Change]:
+async def replay_log(
+    ledger: Ledger, author: bytes, replica: Replica
+) -> AsyncGenerator[MergeEffect]:
     """Merge the stored log of `author` into `replica`, yielding changes. Raises ReplicaFull."""
     next_position = 0
     compacted_start = None
@@ -35,11 +37,11 @@ async def replay_log(ledger: Ledger, author: bytes, replica: Replica) -> AsyncGe
             yield replica.merge(proven)
 
 
-async def _read_entries(ledger: Ledger, author: bytes) -> AsyncGenerator[ProvenEntry]:
+async def _read_entries(ledger: Ledger, author: bytes) -> AsyncGenerator[EntryWithProof]:
     start = 0
     while rows := await ledger.read_log(author, start, count_max=READ_ENTRIES):
         for entry, proof in rows:
-            yield ProvenEntry(entry, proof)
+            yield EntryWithProof(entry, proof)
         last_entry, _ = rows[-1]
         start = last_entry.header.position + 1
 

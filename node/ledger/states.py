@@ -32,7 +32,7 @@ from protocols.state_tree import (
     digest_state,
     hash_chunks,
 )
-from protocols.step import Snapshot, TransferBegun, Transferred
+from protocols.step import StateSnapshot, TransferBegun, Transferred
 
 SNAPSHOTS_OWN_MAX = 2
 """The number of own snapshots kept. The older one serves peers that are still fetching it."""
@@ -159,7 +159,7 @@ def _decode_certificate(certificate: bytes) -> Certificate:
         ) from None
 
 
-def build_snapshot(snapshot: Snapshot, retention_ms: int = 0) -> Statements:
+def build_snapshot(snapshot: StateSnapshot, retention_ms: int = 0) -> Statements:
     """Statements that store a snapshot made by this node, and delete old ones. With `retention_ms`,
     some old snapshots are kept as points up to which the log can be pruned.
     """

@@ -22,8 +22,8 @@ from typing import Protocol, cast
 import trio
 from pycrdt import Subscription
 
-from crdt.directory import Directory, Place, Touched
-from crdt.document import TASKS_MAX, Document
+from crdt.directory import DataAddress, Directory, Touched
+from crdt.document import TASKS_MAX, LedgerDocument
 from crdt.facts import Bucket, decode_fact
 from identity.errors import InvalidBytes, InvalidSchema
 from node.ledger.ledger import Ledger, LedgerError
@@ -62,7 +62,7 @@ class Views:
         self._committee = make_chain().get_committee().id
         self._ledger = ledger
         self._peers = _PeerLogCopier(logs, self.announce)
-        self._document = Document(choose_client_id())
+        self._document = LedgerDocument(choose_client_id())
         self._next_position = self._start = 0
         """The next log position to apply, and the position at which this document began."""
         self._fact_count = 0
@@ -131,7 +131,7 @@ class Views:
         chain = await self._load_snapshot(position)
         balances = await self._ledger.read_balances(self._committee, with_zero=True)
         recent_tasks = await self._ledger.read_tasks_opened(self._committee, position, TASKS_MAX)
-        document = Document(choose_client_id())
+        document = LedgerDocument(choose_client_id())
         amounts = dict.fromkeys(cast("Iterable[tuple[bytes, Bucket]]", balances), 0)
         amounts.update(
             {(account, bucket): amount for account, bucket, amount in chain.list_balances()}
@@ -149,7 +149,7 @@ class Views:
         )
         self._replace(document, position + 1)
 
-    def _replace(self, document: Document, start: int) -> None:
+    def _replace(self, document: LedgerDocument, start: int) -> None:
         """Switch to a new document without awaiting, so that others never see a mix of both."""
         if self._subscription is not None:
             self._document.unobserve(self._subscription)
@@ -274,11 +274,11 @@ class _PeerLogCopier:
         self._logs = logs
         self._announce = announce
         self._changed_cards: dict[bytes, None] = {}
-        self._data: dict[tuple[bytes, Place], None] = {}
+        self._data: dict[tuple[bytes, DataAddress], None] = {}
         self._is_listening = False
         self._needs_rescan = True
 
-    def copy_into(self, document: Document) -> None:
+    def copy_into(self, document: LedgerDocument) -> None:
         if not self._is_listening:
             self._logs.add_listener(self._on_log_changed)
             self._is_listening = True
@@ -287,7 +287,7 @@ class _PeerLogCopier:
             self._needs_rescan = False
             authors = directory.get_authors()
             self._changed_cards = dict.fromkeys(authors)
-            in_document = [(author, Place(*place)) for author, *place in document.list_data()]
+            in_document = [(author, DataAddress(*place)) for author, *place in document.list_data()]
             in_directory = [
                 (author, place) for author in authors for place in directory.list_data(author)
             ]

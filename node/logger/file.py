@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TextIO
 
-from node.home.config import Log
+from node.home.config import LogConfig
 from node.home.folder import Home
 from node.logger.filter import ForeignRecords, OwnRecords
 from node.logger.lines import about, make_formatter
@@ -156,7 +156,7 @@ def write_together() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def keep_log(home: Home, log: Log, *, is_calm: bool = False) -> Iterator[None]:
+def keep_log(home: Home, log: LogConfig, *, is_calm: bool = False) -> Iterator[None]:
     """Send log records to standard error and to the node's size-limited log file during the block.
 
     If standard error is redirected to that file, each line is written only once. With `is_calm`,

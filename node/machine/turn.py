@@ -3,8 +3,8 @@
 A seller's worker process alternates between the packs of different buyers. A turn is one period in
 which a pack has the worker, and the stopwatch runs only during this pack's turns.
 
-A turn can be frozen. A runner supports that by running the buyer's code inside `Turn.control`, and
-by timing its limits with `Turn.read_clock_s`.
+A turn can be frozen. A runner supports that by running the buyer's code inside `PackTurns.control`,
+and by timing its limits with `PackTurns.read_clock_s`.
 """
 
 import math
@@ -17,7 +17,7 @@ OVERRUN = "overrun"
 """The failure reason of a run that was stopped because its pack used up its allowed time."""
 
 
-class Turn:
+class PackTurns:
     """Adds up one pack's run time over its turns, against the limit `allowance_s`.
 
     The caller uses `measure` only around the buyer's code, so waiting, fetching files and building

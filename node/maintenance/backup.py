@@ -37,9 +37,9 @@ from node.maintenance.backup_file import (
     SMALL_PARTS,
     UNANSWERED,
     VOTES,
+    BackupManifest,
     BackupWriter,
     InvalidBackup,
-    Manifest,
     Progress,
     Tip,
     verify_backup,
@@ -74,7 +74,7 @@ _REQUIRED = ("config.toml", "genesis.json", "node.key")
 
 def write_backup(
     home: Home, target: Path, *, with_key: bool, with_blobs: bool, progress: Progress
-) -> tuple[Path, Manifest]:
+) -> tuple[Path, BackupManifest]:
     """Write a backup of `home`, and verify it. Returns its path and manifest. Raises Problem.
 
     `target` is the name of a new file, or a folder in which the file gets a generated name.
@@ -120,7 +120,7 @@ def write_backup(
     return target, manifest
 
 
-def _verify_written(target: Path, progress: Progress) -> Manifest:
+def _verify_written(target: Path, progress: Progress) -> BackupManifest:
     """Verify the written backup as a restore would, and delete it if it is damaged."""
     try:
         return verify_backup(target, progress)
@@ -189,7 +189,7 @@ def _list_databases(home: Home) -> list[Path]:
     return [path for path in paths if path.name in (VOTES, LEDGER) or path.exists()]
 
 
-def list_left_out(home: Home, manifest: Manifest) -> list[str]:
+def list_left_out(home: Home, manifest: BackupManifest) -> list[str]:
     """The files and folders of the home that a restore would miss, by name."""
     included = {part.name for part in manifest.parts} | {UNANSWERED_FOLDER}
     if manifest.blobs or not any(home.blobs_path.glob("[0-9a-f][0-9a-f]/*")):
@@ -228,7 +228,7 @@ def open_immutable(path: Path) -> sqlite3.Connection:
     return sqlite3.connect(uri, uri=True, isolation_level=None)
 
 
-def _make_manifest(home: Home, folder: Path, writer: BackupWriter) -> Manifest:
+def _make_manifest(home: Home, folder: Path, writer: BackupWriter) -> BackupManifest:
     genesis = home.load_genesis()
     versions = {
         VOTES: read_version(folder / VOTES, VOTES_SCHEMA) or 0,
@@ -236,7 +236,7 @@ def _make_manifest(home: Home, folder: Path, writer: BackupWriter) -> Manifest:
     }
     with closing(open_immutable(folder / LEDGER)) as ledger:
         tips = read_tips(ledger)
-    return Manifest(
+    return BackupManifest(
         created_ms=time.time_ns() // 1_000_000,
         program=get_version(),
         peer_id=home.load_peer_id(),

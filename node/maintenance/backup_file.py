@@ -66,7 +66,7 @@ class InvalidBackup(EconodeError):
     """The file is not a whole, undamaged backup; the message says what is wrong."""
 
 
-class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class BackupPart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The manifest's description of one file in a backup archive.
 
     Blobs have no such entry: a blob's name is already its SHA-256.
@@ -85,7 +85,7 @@ class Tip(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     head: Digest
 
 
-class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class BackupManifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """The list of a backup's contents. Times are milliseconds since 1970."""
 
     format: Annotated[str, msgspec.Meta(pattern=r"^econode/backup\Z")] = "econode/backup"
@@ -98,7 +98,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     schemas: dict[str, int]
     """The schema version of each SQLite file."""
     tips: Annotated[tuple[Tip, ...], msgspec.Meta(max_length=4_096)]
-    parts: Annotated[tuple[Part, ...], msgspec.Meta(max_length=PARTS_MAX)]
+    parts: Annotated[tuple[BackupPart, ...], msgspec.Meta(max_length=PARTS_MAX)]
     blobs: int = 0
     blob_bytes: int = 0
 
@@ -109,7 +109,7 @@ class BackupWriter:
     def __init__(self, file: BinaryIO, progress: Progress) -> None:
         self._file = file
         self._progress = progress
-        self.parts: list[Part] = []
+        self.parts: list[BackupPart] = []
         self.blobs = self.blob_bytes = 0
 
     def add(self, name: str, source: BinaryIO, size: int) -> None:
@@ -125,7 +125,7 @@ class BackupWriter:
             done += self._file.write(data)
             self._progress(f"writing {name}", done, size)
         self._file.write(bytes(_count_padding(size)))
-        self.parts.append(Part(name, size, digest.hexdigest()))
+        self.parts.append(BackupPart(name, size, digest.hexdigest()))
 
     def add_blob(self, digest: bytes, data: bytes) -> None:
         name = f"blobs/{digest.hex()}"
@@ -134,7 +134,7 @@ class BackupWriter:
         self.blob_bytes += len(data)
         self._progress("writing blobs", self.blob_bytes, 0)
 
-    def finish(self, manifest: Manifest) -> None:
+    def finish(self, manifest: BackupManifest) -> None:
         """Add the manifest as the archive's last file, and end the archive."""
         data = msgspec.json.format(msgspec.json.encode(manifest))
         self._file.write(_make_header(MANIFEST, len(data)) + data)
@@ -153,7 +153,7 @@ def _make_header(name: str, size: int) -> bytes:
     return info.tobuf(tarfile.GNU_FORMAT, "ascii", "strict")
 
 
-class Member:
+class BackupMember:
     """One file inside a backup archive that is being read. Its bytes can be read only once."""
 
     def __init__(self, name: str, size: int, file: BinaryIO) -> None:
@@ -186,17 +186,17 @@ class Member:
         return self._digest.hexdigest()
 
 
-Take = Callable[[Member], None]
+Take = Callable[[BackupMember], None]
 """A callback that receives each file of an archive while it is read."""
 
 
-def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
+def read_backup(path: Path, take: Take, progress: Progress) -> BackupManifest:
     """Pass each file of the archive to `take`, in order, and check them against the manifest.
 
     Raises InvalidBackup, OSError or an error of `take`. The manifest comes last, so the caller must
     then undo the work of `take`.
     """
-    parts_read: list[Part] = []
+    parts_read: list[BackupPart] = []
     blobs = blob_bytes = 0
     total = path.stat().st_size
     with path.open("rb") as file:
@@ -216,7 +216,7 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
                         " that it should have"
                     )
             else:
-                parts_read.append(Part(member.name, member.size, digest))
+                parts_read.append(BackupPart(member.name, member.size, digest))
             progress("reading", file.tell(), total)
         else:
             raise InvalidBackup("the file ends before its manifest: the backup is incomplete")
@@ -228,17 +228,17 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
     return manifest
 
 
-def verify_backup(path: Path, progress: Progress) -> Manifest:
+def verify_backup(path: Path, progress: Progress) -> BackupManifest:
     """Check a backup without unpacking it. Raises as `read_backup`."""
     return read_backup(path, lambda member: None, progress)
 
 
-def _describe_mismatch(parts_read: list[Part], manifest: Manifest) -> str:
+def _describe_mismatch(parts_read: list[BackupPart], manifest: BackupManifest) -> str:
     pairs = zip(parts_read, manifest.parts, strict=False)
     return next((f": {part.name} differs" for part, listed in pairs if part != listed), "")
 
 
-def _read_header(file: BinaryIO) -> Member | None:
+def _read_header(file: BinaryIO) -> BackupMember | None:
     """The archive's next file, or None at its end."""
     block = file.read(BLOCK_BYTES)
     if len(block) < BLOCK_BYTES or not any(block):
@@ -250,10 +250,10 @@ def _read_header(file: BinaryIO) -> Member | None:
         raise InvalidBackup(f"not a backup of Econode: {reason}") from None
     if info.type != tarfile.REGTYPE or info.size < 0:
         raise InvalidBackup(f"not a backup of Econode: {info.name!r} is not a regular file")
-    return Member(info.name, info.size, file)
+    return BackupMember(info.name, info.size, file)
 
 
-def _check_name(member: Member, parts_read: list[Part]) -> None:
+def _check_name(member: BackupMember, parts_read: list[BackupPart]) -> None:
     is_part = member.name in (*SMALL_PARTS, *DATABASES)
     if not is_part and not BLOB.fullmatch(member.name):
         raise InvalidBackup(f"the backup contains an unknown file, {member.name!r}")
@@ -261,9 +261,9 @@ def _check_name(member: Member, parts_read: list[Part]) -> None:
         raise InvalidBackup(f"{member.name} appears twice in the backup")
 
 
-def _decode_manifest(data: bytes) -> Manifest:
+def _decode_manifest(data: bytes) -> BackupManifest:
     try:
-        manifest = msgspec.json.decode(data, type=Manifest)
+        manifest = msgspec.json.decode(data, type=BackupManifest)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise InvalidBackup(f"{MANIFEST}: {error}") from None
     if manifest.version != VERSION:

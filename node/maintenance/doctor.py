@@ -47,7 +47,7 @@ _GROUP_AND_OTHER_BITS = stat.S_IRWXG | stat.S_IRWXO
 _PIN = re.compile(r"^([A-Za-z0-9][A-Za-z0-9._-]*)(?:\[[^\]]*\])?\s*==\s*([^\s;\\]+)")
 
 
-class Finding(msgspec.Struct, frozen=True):
+class DoctorFinding(msgspec.Struct, frozen=True):
     """The result of one check. `remedy` is empty if the check passed."""
 
     check: str
@@ -56,28 +56,28 @@ class Finding(msgspec.Struct, frozen=True):
     remedy: str = ""
 
 
-Check = Callable[[Home], Iterator[Finding]]
+Check = Callable[[Home], Iterator[DoctorFinding]]
 
 
-def examine(home: Home, checks: tuple[tuple[str, Check], ...]) -> list[Finding]:
+def examine(home: Home, checks: tuple[tuple[str, Check], ...]) -> list[DoctorFinding]:
     """Run the checks in order, and return all their findings."""
-    findings: list[Finding] = []
+    findings: list[DoctorFinding] = []
     for name, check in checks:
         try:
             findings += check(home)
         except Problem as problem:
             where = f" ({problem.where})" if problem.where else ""
-            findings.append(Finding(name, "fail", f"{problem.detail}{where}", problem.remedy))
+            findings.append(DoctorFinding(name, "fail", f"{problem.detail}{where}", problem.remedy))
         except (OSError, sqlite3.Error) as error:
             reason, remedy = explain(error, home.ledger_path)
             findings.append(
-                Finding(
+                DoctorFinding(
                     name, "fail", f"this check could not run: {reason}", remedy or _DEFAULT_REMEDY
                 )
             )
         except EconodeError as error:
             findings.append(
-                Finding(name, "fail", f"this check could not run: {error}", _DEFAULT_REMEDY)
+                DoctorFinding(name, "fail", f"this check could not run: {error}", _DEFAULT_REMEDY)
             )
     return findings
 
@@ -95,7 +95,7 @@ def is_locked(home: Home) -> bool:
         return True
 
 
-def check_home(home: Home) -> Iterator[Finding]:
+def check_home(home: Home) -> Iterator[DoctorFinding]:
     home.check_initialised()
     for path in (home.path, home.key_path, home.token_path):
         if not path.exists():
@@ -108,12 +108,12 @@ def check_home(home: Home) -> Iterator[Finding]:
         if mode & _GROUP_AND_OTHER_BITS:
             level: Level = "warn" if path == home.path else "fail"
             message = f"{path.name} is accessible to other users (mode {mode:04o})"
-            yield Finding("permissions", level, message, f"chmod {wanted} {quote(path)}")
+            yield DoctorFinding("permissions", level, message, f"chmod {wanted} {quote(path)}")
     peer_id = home.load_peer_id()
-    yield Finding("permissions", "ok", f"home and key of {peer_id} can be read")
+    yield DoctorFinding("permissions", "ok", f"home and key of {peer_id} can be read")
     if home.key_path.stat().st_mode & stat.S_IWUSR == 0:
         remedy = f"chmod 600 {quote(home.key_path)}"
-        yield Finding(
+        yield DoctorFinding(
             "permissions",
             "warn",
             "node.key cannot be replaced: the node's key file is read-only",
@@ -121,17 +121,17 @@ def check_home(home: Home) -> Iterator[Finding]:
         )
 
 
-def check_key_copy(home: Home) -> Iterator[Finding]:
+def check_key_copy(home: Home) -> Iterator[DoctorFinding]:
     """A home that has never run has no credits yet, and cannot be backed up."""
     if home.has_history() and key_copy.lacks_key_copy(home):
-        yield Finding("key", "warn", key_copy.REMINDER, key_copy.REMEDY)
+        yield DoctorFinding("key", "warn", key_copy.REMINDER, key_copy.REMEDY)
 
 
-def check_config(home: Home) -> Iterator[Finding]:
+def check_config(home: Home) -> Iterator[DoctorFinding]:
     config = read_config(home)
-    yield Finding("config", "ok", f"{home.config_path.name} is valid")
+    yield DoctorFinding("config", "ok", f"{home.config_path.name} is valid")
     if not config.network.announce and all("/127." in item for item in config.network.listen):
-        yield Finding(
+        yield DoctorFinding(
             "config",
             "warn",
             "this node listens only on loopback: no other machine can reach it",
@@ -139,17 +139,19 @@ def check_config(home: Home) -> Iterator[Finding]:
         )
     missing = list_missing(home.config_path, config)
     for problem in missing:
-        yield Finding("config", "warn", problem.detail, problem.remedy)
+        yield DoctorFinding("config", "warn", problem.detail, problem.remedy)
     for item in config.capability:
         if item.target == native.TARGET and not missing:
             buyers = ", ".join(item.buyers or ())
             message = f"the sandbox of {item.name} passed its test; its buyers: {buyers}"
-            yield Finding("config", "ok", message)
+            yield DoctorFinding("config", "ok", message)
             if item.programs is None:
-                yield Finding("config", "warn", native.PROGRAMS_UNDECIDED, native.PROGRAMS_REMEDY)
+                yield DoctorFinding(
+                    "config", "warn", native.PROGRAMS_UNDECIDED, native.PROGRAMS_REMEDY
+                )
 
 
-def check_containers(home: Home) -> Iterator[Finding]:
+def check_containers(home: Home) -> Iterator[DoctorFinding]:
     """On a machine that runs buyers' code, try a container, and each GPU inside one."""
     try:
         capabilities = read_config(home).capability
@@ -167,22 +169,26 @@ def check_containers(home: Home) -> Iterator[Finding]:
         if obstacle := trio.run(find_obstacle, Path(scratch)):
             cause, _, remedy = obstacle.partition("; ")
             message = f"partners cannot run commands here: {cause}"
-            yield Finding("containers", "warn", message, remedy or _DEFAULT_REMEDY)
+            yield DoctorFinding("containers", "warn", message, remedy or _DEFAULT_REMEDY)
             return
-        yield Finding("containers", "ok", "a container for partners' commands passed its test")
+        yield DoctorFinding(
+            "containers", "ok", "a container for partners' commands passed its test"
+        )
         cards, cuda = trio.run(examine_cards, Path(scratch))
     for card in cards:
         name = f"GPU {card.name} ({card.uuid})" if card.uuid else f"GPU {card.name}"
         if card.obstacle:
             remedy = "check `nvidia-smi` and NVIDIA's driver, and run `nvidia-modprobe -u -c 0`"
-            yield Finding("containers", "warn", f"{name} is unusable: {card.obstacle}", remedy)
+            yield DoctorFinding(
+                "containers", "warn", f"{name} is unusable: {card.obstacle}", remedy
+            )
             continue
         facts = [f"{name} passed its test in a container"]
         if card.free_bytes is not None:
             facts.append(f"{card.free_bytes >> 20:,} MiB are free")
         if cuda is not None:
             facts.append(f"its driver runs CUDA up to {cuda[0]}.{cuda[1]}")
-        yield Finding("containers", "ok", "; ".join(facts))
+        yield DoctorFinding("containers", "ok", "; ".join(facts))
 
 
 def read_config(home: Home) -> Config:
@@ -192,7 +198,7 @@ def read_config(home: Home) -> Config:
     return config
 
 
-def check_genesis(home: Home) -> Iterator[Finding]:
+def check_genesis(home: Home) -> Iterator[DoctorFinding]:
     from node.home.folder import check_network
     from node.ledger.file import read_network
 
@@ -200,14 +206,14 @@ def check_genesis(home: Home) -> Iterator[Finding]:
     network = genesis.compute_network_id().hex()
     if home.ledger_path.exists():
         check_network(genesis, read_network(home.ledger_path), home.ledger_path)
-    yield Finding("genesis", "ok", f"network {genesis.name}, {network[:16]}…")
+    yield DoctorFinding("genesis", "ok", f"network {genesis.name}, {network[:16]}…")
     member_count = _count_members(home) if home.has_history() else len(genesis.members)
     if member_count is None:
-        yield Finding("genesis", "ok", "members not counted: the node is not running")
+        yield DoctorFinding("genesis", "ok", "members not counted: the node is not running")
     elif member_count < 4:
         message = f"a committee of {member_count} survives no faulty member (f = 0)"
         remedy = "have four or more machines that stay on become members: docs/credits.md"
-        yield Finding("genesis", "warn", message, remedy)
+        yield DoctorFinding("genesis", "warn", message, remedy)
 
 
 def _count_members(home: Home) -> int | None:
@@ -223,26 +229,26 @@ def _count_members(home: Home) -> int | None:
         return None
 
 
-def check_disk(home: Home) -> Iterator[Finding]:
+def check_disk(home: Home) -> Iterator[DoctorFinding]:
     free = shutil.disk_usage(home.path).free
     size = home.ledger_path.stat().st_size if home.ledger_path.exists() else 0
     message = f"{free >> 20} MiB are free, the ledger has {size >> 20} MiB"
     remedy = "make room: econode ledger prune --keep 30d --blobs, or move the home to a larger disk"
     if free < DISK_FAIL_BYTES:
-        yield Finding("disk", "fail", message, remedy)
+        yield DoctorFinding("disk", "fail", message, remedy)
     elif free < max(DISK_WARN_BYTES, 2 * size):
-        yield Finding("disk", "warn", f"{message}: a backup needs twice that", remedy)
+        yield DoctorFinding("disk", "warn", f"{message}: a backup needs twice that", remedy)
     else:
-        yield Finding("disk", "ok", message)
+        yield DoctorFinding("disk", "ok", message)
 
 
-def check_versions(home: Home) -> Iterator[Finding]:
+def check_versions(home: Home) -> Iterator[DoctorFinding]:
     python = sys.version_info[:2]
     if not PYTHON_MIN <= python <= PYTHON_MAX:
         remedy = "use Python {}.{} to {}.{}".format(*PYTHON_MIN, *PYTHON_MAX)
-        yield Finding("versions", "fail", "Python {}.{}".format(*python), remedy)
+        yield DoctorFinding("versions", "fail", "Python {}.{}".format(*python), remedy)
     for problem in list_incompatible_extras():
-        yield Finding("versions", "warn", problem.detail, problem.remedy)
+        yield DoctorFinding("versions", "warn", problem.detail, problem.remedy)
     pins = read_pins()
     mismatches = []
     for name, locked in sorted(pins.items()):
@@ -257,10 +263,10 @@ def check_versions(home: Home) -> Iterator[Finding]:
             "these libraries are not the locked versions, with which Econode was tested:"
             f" {', '.join(mismatches)}"
         )
-        yield Finding("versions", "warn", message, f"install those: {describe_install()}")
+        yield DoctorFinding("versions", "warn", message, f"install those: {describe_install()}")
     else:
         message = "Python {}.{}".format(*python) + f", {len(pins)} libraries as locked"
-        yield Finding("versions", "ok", message)
+        yield DoctorFinding("versions", "ok", message)
 
 
 def read_pins() -> dict[str, str]:
@@ -275,9 +281,9 @@ def read_pins() -> dict[str, str]:
     return pins
 
 
-def check_databases(home: Home) -> Iterator[Finding]:
+def check_databases(home: Home) -> Iterator[DoctorFinding]:
     if not home.has_history():
-        yield Finding("databases", "ok", "this node has not run yet")
+        yield DoctorFinding("databases", "ok", "this node has not run yet")
         return
     remedies = {
         home.votes_path: "do not start this node: restore a backup into a new home",
@@ -288,45 +294,49 @@ def check_databases(home: Home) -> Iterator[Finding]:
         (home.ledger_path, migrations.LEDGER),
     ):
         if not path.exists():
-            yield Finding("databases", "fail", f"{path.name} is missing", remedies[path])
+            yield DoctorFinding("databases", "fail", f"{path.name} is missing", remedies[path])
         else:
             yield check_database(path, schema, remedies[path])
     yield from _check_restored_mark(home)
     yield from _check_splits(home)
 
 
-def check_database(path: Path, schema: Schema, remedy: str) -> Finding:
+def check_database(path: Path, schema: Schema, remedy: str) -> DoctorFinding:
     try:
         version = read_version(path, schema)
         with closing(connect_readonly(path)) as connection:
             lines = [row[0] for row in connection.execute("PRAGMA integrity_check(3)")]
     except sqlite3.Error as error:
         reason, specific_remedy = explain(error, path)
-        return Finding("databases", "fail", f"{path.name}: {reason}", specific_remedy or remedy)
+        return DoctorFinding(
+            "databases", "fail", f"{path.name}: {reason}", specific_remedy or remedy
+        )
     if lines != ["ok"] or version is None:
-        return Finding("databases", "fail", f"{path.name} is damaged: {lines[0]}", remedy)
+        return DoctorFinding("databases", "fail", f"{path.name} is damaged: {lines[0]}", remedy)
     if version > schema.version:
         message = f"{path.name} has schema {version}, this program knows {schema.version}"
-        return Finding("databases", "fail", message, "upgrade Econode")
+        return DoctorFinding("databases", "fail", message, "upgrade Econode")
     if version < schema.version:
         message = (
             f"{path.name} has schema {version}; the next start migrates it to {schema.version}"
         )
-        return Finding("databases", "warn", message, "back it up first: econode ledger backup DIR")
-    return Finding("databases", "ok", f"{path.name} is whole, schema {version}")
+        return DoctorFinding(
+            "databases", "warn", message, "back it up first: econode ledger backup DIR"
+        )
+    return DoctorFinding("databases", "ok", f"{path.name} is whole, schema {version}")
 
 
-def _check_splits(home: Home) -> Iterator[Finding]:
+def _check_splits(home: Home) -> Iterator[DoctorFinding]:
     """Report a recorded split of the ledger (peers hold a conflicting history) that keeps this node
     from working. Skipped for a running node, which raises its own alarm.
     """
     if not is_locked(home):
         for split in read_record(home.path).splits:
             if split.stops:
-                yield Finding("databases", "fail", split.describe(), "econode ledger rejoin")
+                yield DoctorFinding("databases", "fail", split.describe(), "econode ledger rejoin")
 
 
-def _check_restored_mark(home: Home) -> Iterator[Finding]:
+def _check_restored_mark(home: Home) -> Iterator[DoctorFinding]:
     with closing(connect_readonly(home.votes_path)) as votes:
         version = read_version(home.votes_path, migrations.VOTES) or 0
         if not 2 <= version <= migrations.VOTES.version:  # the table `restored` came with schema 2
@@ -335,7 +345,7 @@ def _check_restored_mark(home: Home) -> Iterator[Finding]:
         # The table `passed` is empty until the restored node may sign again.
         passed = votes.execute("SELECT count(*) FROM passed").fetchone()[0]
     if restored_ms is not None and not passed:
-        yield Finding(
+        yield DoctorFinding(
             "databases",
             "warn",
             "restored from a backup: this node observes, and signs nothing yet, so that it"

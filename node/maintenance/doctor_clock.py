@@ -11,7 +11,7 @@ from contextlib import closing
 from node.client import client
 from node.home.folder import Home
 from node.machine.clock import read_clock_ms
-from node.maintenance.doctor import Finding, is_locked
+from node.maintenance.doctor import DoctorFinding, is_locked
 from node.schemas.members import CommitteeMember
 from protocols.ledger.members.clocks import LEAD_MS_MIN
 from protocols.ledger.named_rules import SINCE
@@ -22,7 +22,7 @@ DIFFERENCE_MS_MAX = 2_000
 _SET_CLOCK = "set the clock, and keep it right with NTP (chrony, systemd-timesyncd)"
 
 
-def check_clock(home: Home) -> Iterator[Finding]:
+def check_clock(home: Home) -> Iterator[DoctorFinding]:
     """Compare the local clock with the other members' clocks, then with the agreed time."""
     if not is_locked(home):
         if read_clock_ms() < home.load_genesis().created_ms:
@@ -30,9 +30,9 @@ def check_clock(home: Home) -> Iterator[Finding]:
                 "this clock is earlier than the network's creation, or the founder's clock was"
                 " ahead"
             )
-            yield Finding("clock", "fail", message, _SET_CLOCK)
+            yield DoctorFinding("clock", "fail", message, _SET_CLOCK)
         else:
-            yield Finding("clock", "ok", "not compared: the node is not running")
+            yield DoctorFinding("clock", "ok", "not compared: the node is not running")
         return
     with closing(client.connect(home)) as node:
         members = node.members().members
@@ -43,7 +43,7 @@ def check_clock(home: Home) -> Iterator[Finding]:
 
 def judge_clocks(
     members: Sequence[CommitteeMember], *, is_member: bool = True
-) -> Iterator[Finding]:
+) -> Iterator[DoctorFinding]:
     """Find the wrong clocks, taking the majority of the members' clocks as right."""
     offsets = {
         member.peer_id: member.clock_ahead_ms
@@ -51,7 +51,9 @@ def judge_clocks(
         if member.clock_ahead_ms is not None
     }
     if not offsets:
-        yield Finding("clock", "ok", "not compared: no other member has reported its time yet")
+        yield DoctorFinding(
+            "clock", "ok", "not compared: no other member has reported its time yet"
+        )
         return
     median_ms = compute_median([0, *offsets.values()])
     agreeing = sum(_is_near(offset_ms, median_ms) for offset_ms in (0, *offsets.values()))
@@ -62,26 +64,26 @@ def judge_clocks(
             f"{peer[-8:]} {_describe_offset(offset_ms)}" for peer, offset_ms in offsets.items()
         )
         message = f"the clocks differ, and no majority agrees; offsets from this clock: {listing}"
-        yield Finding("clock", "fail", message, f"on each machine, {_SET_CLOCK}")
+        yield DoctorFinding("clock", "fail", message, f"on each machine, {_SET_CLOCK}")
         return
     if _is_near(0, median_ms) and not is_member:
         message = f"this clock agrees with {agreeing - 1} of {len(offsets)} members' clocks"
-        yield Finding("clock", "ok", message)
+        yield DoctorFinding("clock", "ok", message)
     elif _is_near(0, median_ms):
-        yield Finding("clock", "ok", f"{agreeing} of {clock_count} members' clocks agree")
+        yield DoctorFinding("clock", "ok", f"{agreeing} of {clock_count} members' clocks agree")
     else:
         message = f"this clock is {_describe_relation(-median_ms)} most members' clocks"
-        yield Finding("clock", "fail", message, _SET_CLOCK)
+        yield DoctorFinding("clock", "fail", message, _SET_CLOCK)
     for peer, offset_ms in offsets.items():
         if not _is_near(offset_ms, median_ms):
             message = (
                 f"the clock of member {peer} is {_describe_relation(offset_ms - median_ms)}"
                 " most others"
             )
-            yield Finding("clock", "warn", message, f"tell its operator: {_SET_CLOCK}")
+            yield DoctorFinding("clock", "warn", message, f"tell its operator: {_SET_CLOCK}")
 
 
-def judge_agreed(ahead_ms: int) -> Finding:
+def judge_agreed(ahead_ms: int) -> DoctorFinding:
     """The finding for an agreed time that is `ahead_ms` ahead of the local clock."""
     if ahead_ms > DIFFERENCE_MS_MAX:
         recovery_hours = ahead_ms * SLOWER_SHARE / 3_600_000
@@ -100,11 +102,11 @@ def judge_agreed(ahead_ms: int) -> Finding:
                 " is open, they set the time back by themselves, from version"
                 f" {SINCE.corrected_time} of the rules on: econode upgrade status"
             )
-        return Finding("clock", "warn", message, remedy)
+        return DoctorFinding("clock", "warn", message, remedy)
     if ahead_ms < -DIFFERENCE_MS_MAX:
         message = f"the agreed time is that of the last batch, {-ahead_ms // 1_000} s ago"
-        return Finding("clock", "ok", message)
-    return Finding("clock", "ok", "the agreed time matches this clock")
+        return DoctorFinding("clock", "ok", message)
+    return DoctorFinding("clock", "ok", "the agreed time matches this clock")
 
 
 def _is_near(one_ms: int, other_ms: int) -> bool:

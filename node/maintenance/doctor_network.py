@@ -18,7 +18,7 @@ from node.home.folder import Home
 from node.machine.local_time import tell_clock
 from node.maintenance.doctor import (
     Check,
-    Finding,
+    DoctorFinding,
     Level,
     check_config,
     check_containers,
@@ -46,7 +46,7 @@ _NAT_DESCRIPTIONS = {
 _TCP = re.compile(r"/(ip4|ip6|dns|dns4|dns6)/([^/]+)/tcp/(\d+)(?:/.*)?")
 
 
-def check_ports(home: Home) -> Iterator[Finding]:
+def check_ports(home: Home) -> Iterator[DoctorFinding]:
     """Check that a running node answers on its ports, or that a stopped node's ports are free."""
     config = read_config(home)
     info = home.load_info()
@@ -56,9 +56,9 @@ def check_ports(home: Home) -> Iterator[Finding]:
             error = try_connect(_to_local(host), port)
             if error:
                 remedy = "check the node's log, and any firewall on loopback"
-                yield Finding("ports", "fail", f"{address} does not answer: {error}", remedy)
+                yield DoctorFinding("ports", "fail", f"{address} does not answer: {error}", remedy)
             else:
-                yield Finding("ports", "ok", f"{address} answers")
+                yield DoctorFinding("ports", "ok", f"{address} answers")
         return
     endpoints = [parse_tcp(address) for address in config.network.listen]
     for host, port in [*endpoints, (config.api.address, config.api.port)]:
@@ -67,12 +67,12 @@ def check_ports(home: Home) -> Iterator[Finding]:
         error = _try_bind(host, port)
         if error:
             remedy = "stop the other program, or set another port in config.toml"
-            yield Finding("ports", "fail", f"{host} port {port}: {error}", remedy)
+            yield DoctorFinding("ports", "fail", f"{host} port {port}: {error}", remedy)
         else:
-            yield Finding("ports", "ok", f"{host} port {port} is free")
+            yield DoctorFinding("ports", "ok", f"{host} port {port} is free")
 
 
-def check_reachable(home: Home) -> Iterator[Finding]:
+def check_reachable(home: Home) -> Iterator[DoctorFinding]:
     """Check that the addresses that others dial lead to where this node listens."""
     config = read_config(home)
     info = home.load_info()
@@ -92,7 +92,7 @@ def check_reachable(home: Home) -> Iterator[Finding]:
         error = _try_dial(address) if is_running else ""
         is_proxied = is_websocket(address) and any(map(is_websocket, listen))
         if is_websocket(address) and (error or not is_proxied):
-            yield Finding(
+            yield DoctorFinding(
                 "reachable",
                 "warn",
                 f"others dial {address}, which opens no WebSocket from here:"
@@ -102,16 +102,16 @@ def check_reachable(home: Home) -> Iterator[Finding]:
             )
         elif not config.network.announce and (advice := advise_publishing(address)):
             message = f"others dial {address}, {describe_reach(address)}"
-            yield Finding("reachable", "warn", message, advice)
+            yield DoctorFinding("reachable", "warn", message, advice)
         elif error:
-            yield Finding(
+            yield DoctorFinding(
                 "reachable",
                 "warn",
                 f"others dial {address}, which does not answer from here: {error}",
                 "forward that port to this machine, or announce another: [network] announce",
             )
         elif port not in ports and 0 not in ports and not is_proxied:
-            yield Finding(
+            yield DoctorFinding(
                 "reachable",
                 "warn",
                 f"others dial {address}, and this node listens on {', '.join(listen)}",
@@ -121,7 +121,7 @@ def check_reachable(home: Home) -> Iterator[Finding]:
             verdict = (
                 "which answers from here" if is_running else "where this node listens when it runs"
             )
-            yield Finding("reachable", "ok", f"others dial {address}, {verdict}")
+            yield DoctorFinding("reachable", "ok", f"others dial {address}, {verdict}")
     if is_running:
         with closing(client.connect(home)) as node:
             status = node.status()
@@ -131,38 +131,40 @@ def check_reachable(home: Home) -> Iterator[Finding]:
         yield _judge_nat(status)
         if (router := status.router) is not None:
             has_failed = router.state == "failed"
-            yield Finding("router", "warn" if has_failed else "ok", router.detail, router.remedy)
+            yield DoctorFinding(
+                "router", "warn" if has_failed else "ok", router.detail, router.remedy
+            )
 
 
-def _judge_nat(status: Status) -> Finding:
+def _judge_nat(status: Status) -> DoctorFinding:
     relay = f"`econode relay {status.network_id}`"
     if status.outside is None:
         message = (
             "the kind of router is unknown: `econode up --stun` finds it out. A relay for this"
             f" network would run {relay}"
         )
-        return Finding("nat", "ok", message)
+        return DoctorFinding("nat", "ok", message)
     message = f"outside address {status.outside.host}: {_NAT_DESCRIPTIONS[status.outside.nat]}"
     is_forwarded = status.router is not None and status.router.state == "open"
     is_reachable = status.dialable or status.relays or is_forwarded
     if status.outside.nat == "changes-ports" and not is_reachable:
-        return Finding("nat", "warn", message, f"use a VPN, or run {relay} on a small server")
-    return Finding("nat", "ok", f"{message}. A relay for this network would run {relay}")
+        return DoctorFinding("nat", "warn", message, f"use a VPN, or run {relay} on a small server")
+    return DoctorFinding("nat", "ok", f"{message}. A relay for this network would run {relay}")
 
 
-def _judge_reachability(status: Status, relayed: int) -> Iterator[Finding]:
+def _judge_reachability(status: Status, relayed: int) -> Iterator[DoctorFinding]:
     """Report whether peers can dial this node. `relayed` counts its relayed connections."""
     if status.dialable:
-        yield Finding("reachable", "ok", "peers can dial this node")
+        yield DoctorFinding("reachable", "ok", "peers can dial this node")
     elif status.relays:
         relays = ", ".join(name[-8:] for name in status.relays)
         message = (
             f"peers cannot dial this node, and reach it through {relays}; relayed connections"
             f" now: {relayed}"
         )
-        yield Finding("reachable", "ok", message)
+        yield DoctorFinding("reachable", "ok", message)
     elif status.dialable is False:
-        yield Finding(
+        yield DoctorFinding(
             "reachable",
             "warn" if "member" in status.roles else "ok",
             "peers cannot dial this node, and none relays for it: it has only outgoing"
@@ -172,9 +174,9 @@ def _judge_reachability(status: Status, relayed: int) -> Iterator[Finding]:
         )
 
 
-def check_peers(home: Home) -> Iterator[Finding]:
+def check_peers(home: Home) -> Iterator[DoctorFinding]:
     if not is_locked(home):
-        yield Finding("peers", "warn", "the node is not running", "econode up")
+        yield DoctorFinding("peers", "warn", "the node is not running", "econode up")
         return
     with closing(client.connect(home)) as node:
         status = node.status()
@@ -192,28 +194,28 @@ def check_peers(home: Home) -> Iterator[Finding]:
     is_member = len(others) < len(members)
     needed = status.q - 1 if is_member else status.q  # a member counts itself
     if reached < needed:
-        yield Finding("peers", "fail", f"{message}; {needed} are needed", remedy)
+        yield DoctorFinding("peers", "fail", f"{message}; {needed} are needed", remedy)
     elif missing:
-        yield Finding("peers", "warn", message, remedy)
+        yield DoctorFinding("peers", "warn", message, remedy)
     else:
-        yield Finding("peers", "ok", message)
+        yield DoctorFinding("peers", "ok", message)
     trading = status.trading
     for alarm in status.alarms:
         if trading is not None and not trading.works and alarm.startswith(trading.reason):
             continue  # `check_trading` reports it
-        yield Finding(
+        yield DoctorFinding(
             "peers", "fail", alarm, "follow the alarm's advice; econode evidence list shows proofs"
         )
     for warning in status.warnings:
-        yield Finding("status", "warn", warning, "follow the warning's advice")
+        yield DoctorFinding("status", "warn", warning, "follow the warning's advice")
     if "observing" in status.roles and status.n > 1:
         message = "this member only observes: it has lost the record of some of its votes"
-        yield Finding(
+        yield DoctorFinding(
             "peers", "warn", message, "it signs again once the committee has passed those votes"
         )
 
 
-def check_trading(home: Home) -> Iterator[Finding]:
+def check_trading(home: Home) -> Iterator[DoctorFinding]:
     """Check that the running node can get its payments and tasks executed by the committee."""
     if not is_locked(home):
         return
@@ -221,16 +223,18 @@ def check_trading(home: Home) -> Iterator[Finding]:
         trading = node.status().trading
     if trading is None:
         remedy = "upgrade the node and restart it"
-        yield Finding("trading", "warn", "the running node's release is too old to say", remedy)
+        yield DoctorFinding(
+            "trading", "warn", "the running node's release is too old to say", remedy
+        )
         return
     if trading.works:
-        yield Finding("trading", "ok", "payments and tasks can be ordered")
+        yield DoctorFinding("trading", "ok", "payments and tasks can be ordered")
     else:
         level: Level = "warn" if trading.code in ("catching-up", "no-credits") else "fail"
-        yield Finding("trading", level, trading.reason, trading.remedy)
+        yield DoctorFinding("trading", level, trading.reason, trading.remedy)
 
 
-def check_market(home: Home) -> Iterator[Finding]:
+def check_market(home: Home) -> Iterator[DoctorFinding]:
     """Warn about each capability whose trading the committee has halted, so that its tasks wait."""
     if not is_locked(home):
         return
@@ -242,9 +246,9 @@ def check_market(home: Home) -> Iterator[Finding]:
             " sale of this kind of task is paused"
         )
         remedy = "its tasks wait and resume automatically; for the reason: econode market halts"
-        yield Finding("market", "warn", message, remedy)
+        yield DoctorFinding("market", "warn", message, remedy)
     if not halts:
-        yield Finding("market", "ok", "no market is halted")
+        yield DoctorFinding("market", "ok", "no market is halted")
 
 
 CHECKS: tuple[tuple[str, Check], ...] = (

@@ -9,19 +9,19 @@ from node.home.folder import Home
 from node.ledger.migrations import connect_readonly
 from node.machine.clock import read_clock_ms
 from node.machine.database import explain_damage
-from node.maintenance.doctor import Finding
+from node.maintenance.doctor import DoctorFinding
 from node.schemas.tokens import KEPT_NAME, RUNS_CODE
 
 _VALID_TOKENS = """SELECT name, may FROM grants
 WHERE revoked_ms IS NULL AND (expires_ms IS NULL OR expires_ms > ?) ORDER BY name"""
 
 
-def check_tokens(home: Home) -> Iterator[Finding]:
+def check_tokens(home: Home) -> Iterator[DoctorFinding]:
     names = _list_code_tokens(home.grants_path)
     if not names:
-        yield Finding("tokens", "ok", "no API token that you have handed out can run code")
+        yield DoctorFinding("tokens", "ok", "no API token that you have handed out can run code")
         return
-    yield Finding(
+    yield DoctorFinding(
         "tokens",
         "warn",
         "these API tokens can run code on other machines, with all that those grant to this node:"

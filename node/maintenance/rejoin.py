@@ -21,7 +21,7 @@ from node.home.folder import Home
 from node.ledger.migrations import connect_readonly, copy_database
 from node.ledger.opening import STALE_TABLE
 from node.ledger.rebuild import CUT_BACK
-from node.ledger.recovery.record import Source, Split, read_record, write_record
+from node.ledger.recovery.record import ChosenPeer, Split, read_record, write_record
 from node.ledger.rows import decode_list
 from node.machine.clock import read_clock_ms
 from node.machine.json_files import write_json
@@ -160,7 +160,7 @@ def rejoin(home: Home, split: Split, loss: Loss) -> Path:
     _cut_log(home.ledger_path, home.load_public_key(), committee, position)
     record = read_record(home.path).settle(split.committee, read_clock_ms())
     others = tuple(other for other in record.splits if other.committee != split.committee)
-    source = Source(split.committee, split.position, split.peer)
+    source = ChosenPeer(split.committee, split.position, split.peer)
     cuts = record.cuts | {split.committee: split.position}
     write_record(home.path, replace(record, splits=others, source=source, cuts=cuts))
     return folder

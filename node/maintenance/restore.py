@@ -37,9 +37,9 @@ from node.maintenance.backup_file import (
     BLOB,
     SMALL_PARTS,
     UNANSWERED,
+    BackupManifest,
+    BackupMember,
     InvalidBackup,
-    Manifest,
-    Member,
     Progress,
     read_backup,
 )
@@ -60,7 +60,7 @@ def restore_backup(
     progress: Progress,
     with_tokens: bool = False,
     with_actors: bool = False,
-) -> Manifest:
+) -> BackupManifest:
     """Create `home`, which must not exist yet, from the backup in `source`.
 
     `key` is the key file, needed if the backup has none. `votes_are_current` asserts that nothing
@@ -149,8 +149,8 @@ def _check_free_space(source: Path, folder: Path) -> None:
         )
 
 
-def _unpack(source: Path, folder: Path, progress: Progress) -> Manifest:
-    def extract(member: Member) -> None:
+def _unpack(source: Path, folder: Path, progress: Progress) -> BackupManifest:
+    def extract(member: BackupMember) -> None:
         blob = BLOB.fullmatch(member.name)
         if member.name in SMALL_PARTS:
             data = member.read(SMALL_PARTS[member.name])
@@ -173,7 +173,7 @@ def _unpack(source: Path, folder: Path, progress: Progress) -> Manifest:
         raise _explain_invalid(source, str(error)) from None
 
 
-def _check_parts(home: Home, manifest: Manifest, source: Path) -> None:
+def _check_parts(home: Home, manifest: BackupManifest, source: Path) -> None:
     """Raise Problem unless all parts are there, and belong to one network and one node."""
     for path in (home.config_path, home.genesis_path, home.votes_path, home.ledger_path):
         if not path.exists():
@@ -233,7 +233,7 @@ def copy_key(key: Path, home: Home) -> None:
         raise Problem("invalid-key", str(error), where=str(key)) from None
 
 
-def _install_key(home: Home, manifest: Manifest, key: Path | None) -> None:
+def _install_key(home: Home, manifest: BackupManifest, key: Path | None) -> None:
     """Put the node's key into the home, from `key` or else from the backup. Raises Problem unless
     it is the key of the node that was backed up.
     """
@@ -258,7 +258,7 @@ def _install_key(home: Home, manifest: Manifest, key: Path | None) -> None:
         )
 
 
-def _prepare_vote_log(home: Home, manifest: Manifest, votes_are_current: bool) -> None:
+def _prepare_vote_log(home: Home, manifest: BackupManifest, votes_are_current: bool) -> None:
     """Migrate the vote log, and mark it as restored unless its votes are current."""
     copy = migrate(home.votes_path, VOTES_SCHEMA)
     if copy is not None:
@@ -313,7 +313,9 @@ def _stop_fundings(home: Home) -> None:
                 ledger.execute("UPDATE fundings SET is_open = 0, data = ? WHERE id = ?", row)
 
 
-def _drop_stale_actors(home: Home, manifest: Manifest, source: Path, keep_local: bool) -> None:
+def _drop_stale_actors(
+    home: Home, manifest: BackupManifest, source: Path, keep_local: bool
+) -> None:
     """Delete the backup's actors (stateful programs that several hosts may replicate).
 
     If `keep_local`, those that only this node hosts are kept. Replicated ones are always fetched

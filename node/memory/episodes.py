@@ -15,14 +15,14 @@ from node.ledger.file import open_readonly
 from node.machine.clock import read_clock_ms
 from node.memory import finder, fold, writer
 from node.memory.schemas import PRIVATE
-from node.memory.service import Memory
-from node.memory.tables import HeldSpace, Tables
+from node.memory.service import MemoryService
+from node.memory.tables import LocalSpace, NoteTables
 from node.place import Place
 from node.problem import Problem
 from node.tasks.descriptions import find_grade
 from node.tasks.waits import Waits
 from protocols.memory.notes import Note
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 EPISODES_MAX = 10_000
 """The most episodes that are kept; older ones are erased. Episodes that are marked useful are kept
@@ -42,7 +42,7 @@ class Episodes:
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self._memory = place.services[Memory]
+        self._memory = place.services[MemoryService]
         self._waits = Waits(place.chain, place.node.logs.directory)
         self._progress_setting = f"episodes_until_{place.id.hex()}"
         self._ended_task_ids: list[bytes] | None = None
@@ -50,7 +50,7 @@ class Episodes:
         been missed, so the ledger must be searched by time.
         """
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if self._ended_task_ids is not None:
             self._ended_task_ids += (fact.task for fact in executed.find(TaskEnded))
             if len(self._ended_task_ids) > EPISODES_MAX:
@@ -72,7 +72,7 @@ class Episodes:
                     trim_at = trio.current_time() + _TRIM_SECONDS
                     await self._memory.store.run(_erase_old_episodes, private, read_clock_ms())
                 may_have_new = self._ended_task_ids is None or len(self._ended_task_ids) > 0
-                if may_have_new and not await self._memory.store.run(Tables.is_full):
+                if may_have_new and not await self._memory.store.run(NoteTables.is_full):
                     ended = self._ended_task_ids
                     self._ended_task_ids = []
                     try:
@@ -81,11 +81,11 @@ class Episodes:
                         self._ended_task_ids = None
                         raise
 
-    async def _write_episodes(self, private: HeldSpace, ended: list[bytes] | None) -> None:
+    async def _write_episodes(self, private: LocalSpace, ended: list[bytes] | None) -> None:
         place = self._place
         run = self._memory.store.run
         await place.flush()
-        last_episode_ms = await run(Tables.get_setting, self._progress_setting)
+        last_episode_ms = await run(NoteTables.get_setting, self._progress_setting)
         since_ms = max(last_episode_ms or 0, read_clock_ms() - KEEP_MS)
         own_ledger = (place.node.home.ledger_path, place.id, place.node.key.public)
         rows = await trio.to_thread.run_sync(_read_ended, *own_ledger, ended, since_ms)
@@ -137,14 +137,16 @@ def _make_episode(row: TaskRow, capability: str) -> Note:
     )
 
 
-def _store_episodes(tables: Tables, private: HeldSpace, notes: list[Note], setting: str) -> None:
+def _store_episodes(
+    tables: NoteTables, private: LocalSpace, notes: list[Note], setting: str
+) -> None:
     new = [note for note in notes if not finder.list_all_versions(tables, private, note.key or "")]
     with tables.change():
-        writer.add(tables, private, list(map(writer.Draft, new)), read_clock_ms())
+        writer.add(tables, private, list(map(writer.ValidatedNote, new)), read_clock_ms())
         tables.put_setting(setting, max(note.written_ms for note in notes))
 
 
-def _erase_old_episodes(tables: Tables, private: HeldSpace, now_ms: int) -> None:
+def _erase_old_episodes(tables: NoteTables, private: LocalSpace, now_ms: int) -> None:
     newest_first = tables.all(
         "SELECT row, written_ms FROM notes n WHERE space = ? AND key GLOB ?"
         f" AND NOT EXISTS (SELECT 1 FROM {fold.USEFUL}) ORDER BY written_ms DESC",

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from identity import schema
 from identity.errors import InvalidBytes, InvalidSchema
 from node.memory import fold, logs
-from node.memory.tables import IN_LIST, MISSING, HeldSpace, Tables
+from node.memory.tables import IN_LIST, MISSING, LocalSpace, NoteTables
 from protocols.bounded import put_newest
 from protocols.memory import messages as m
 from protocols.memory.entries import verify_entry
@@ -91,12 +91,12 @@ class _SyncState:
         return (row, until) if now < until else (0, now + RETRY_SECONDS)
 
 
-class Exchange:
+class NoteExchange:
     """Replicates all spaces in the database `tables`. `cite` checks a note's attached proof that a
     task was run.
     """
 
-    def __init__(self, tables: Tables, cite: Cite) -> None:
+    def __init__(self, tables: NoteTables, cite: Cite) -> None:
         self._tables = tables
         self._check_citation = cite
         self._me = tables.key.public
@@ -140,12 +140,12 @@ class Exchange:
             answer = self._answer(space, peer, message, now)
         return ([(peer, answer)] if answer else []) + self._advance(space, now, reachable)
 
-    def list_followers(self, space: HeldSpace) -> list[bytes]:
+    def list_followers(self, space: LocalSpace) -> list[bytes]:
         """The space's followers. Another thread may call this."""
         sync = self._sync_states.get(space.number)
         return list(sync.followers) if sync else []
 
-    def has_caught_up(self, space: HeldSpace, reachable: Collection[bytes]) -> bool:
+    def has_caught_up(self, space: LocalSpace, reachable: Collection[bytes]) -> bool:
         """Whether this node has caught up with a connected writer of the space, or there are no
         other writers.
 
@@ -161,7 +161,7 @@ class Exchange:
         return self._can_store_entries() and any(peer in reachable for peer in pulled)
 
     def count_copies(
-        self, space: HeldSpace, log: logs.Log, reachable: Collection[bytes]
+        self, space: LocalSpace, log: logs.LogRow, reachable: Collection[bytes]
     ) -> tuple[int, Outgoing]:
         """Count the other members that have confirmed that they hold all entries of `log`.
         Also returns messages that ask the remaining reachable members to confirm.
@@ -178,13 +178,13 @@ class Exchange:
         )
         return len(holders), [(peer, request) for peer in others]
 
-    def _get_sync_state(self, space: HeldSpace) -> _SyncState:
+    def _get_sync_state(self, space: LocalSpace) -> _SyncState:
         sync = self._sync_states.get(space.number)
         if sync is None or sync.roster != space.digest:
             sync = self._sync_states[space.number] = _SyncState(space.digest)
         return sync
 
-    def _list_members(self, space: HeldSpace) -> list[bytes]:
+    def _list_members(self, space: LocalSpace) -> list[bytes]:
         return [
             peer
             for peer in space.members
@@ -192,7 +192,7 @@ class Exchange:
         ]
 
     def _request_roster(
-        self, space: HeldSpace, now: float, reachable: Collection[bytes]
+        self, space: LocalSpace, now: float, reachable: Collection[bytes]
     ) -> Outgoing:
         assert space.recorded is not None
         select = "SELECT data FROM proposals WHERE space = ? AND digest = ?"
@@ -210,14 +210,14 @@ class Exchange:
                 outgoing.append((peer, m.SpaceWantRoster(space.id, space.recorded)))
         return list(outgoing)
 
-    def _accept_roster(self, space: HeldSpace, data: bytes) -> None:
+    def _accept_roster(self, space: LocalSpace, data: bytes) -> None:
         if hashlib.sha256(data).digest() == space.recorded:
             if decode_roster(data).space != space.id:
                 raise InvalidSchema("the roster of another space")
             fold.adopt_roster(self._tables, space, data)
 
     def _answer(
-        self, space: HeldSpace, peer: bytes, message: m.SpaceMessage, now: float
+        self, space: LocalSpace, peer: bytes, message: m.SpaceMessage, now: float
     ) -> m.SpaceMessage | None:
         sync = self._get_sync_state(space)
         pull = sync.active_pulls.get(peer)
@@ -253,7 +253,7 @@ class Exchange:
                 sync.confirmations[peer] = message
         return None
 
-    def _advance(self, space: HeldSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
+    def _advance(self, space: LocalSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
         """Announce this node's changes to its peers. Unless a pull is making progress, also begin
         one from a peer that has announced changes. Returns the messages to send.
         """
@@ -285,7 +285,7 @@ class Exchange:
         return outgoing
 
     def _announce(
-        self, space: HeldSpace, sync: _SyncState, now: float, reachable: Collection[bytes]
+        self, space: LocalSpace, sync: _SyncState, now: float, reachable: Collection[bytes]
     ) -> Outgoing:
         peers = [
             peer for peer in (*self._list_members(space), *sync.followers) if peer in reachable
@@ -305,7 +305,7 @@ class Exchange:
         heads = hashlib.sha256(self._pack_heads(space)).digest()
         return [(peer, m.SpaceHave(space.id, space.digest, heads, space.version)) for peer in due]
 
-    def _pack_heads(self, space: HeldSpace) -> bytes:
+    def _pack_heads(self, space: LocalSpace) -> bytes:
         sync = self._get_sync_state(space)
         version, packed = sync.cached_heads
         if version != space.version:
@@ -314,7 +314,7 @@ class Exchange:
         return packed
 
     def _make_next_request(
-        self, space: HeldSpace, peer: bytes, now: float, after: int | None
+        self, space: LocalSpace, peer: bytes, now: float, after: int | None
     ) -> m.SpaceMessage | None:
         """A pull's next request: for entries if `after` is None, otherwise for the missing bodies
         after that row. Returns None, and ends the pull, if there is nothing to ask for."""
@@ -347,13 +347,13 @@ class Exchange:
         del sync.active_pulls[peer]
         return None
 
-    def _serve_entries(self, space: HeldSpace, request: m.SpaceWantEntries) -> m.SpaceEntries:
+    def _serve_entries(self, space: LocalSpace, request: m.SpaceWantEntries) -> m.SpaceEntries:
         heads = m.unpack_heads(request.heads)
         at_limit = set(request.at_limit)
         lacking = logs.list_lacking(self._tables, space, heads, at_limit)
         return m.SpaceEntries(space.id, *_cut_batch(lacking))
 
-    def _serve_bodies(self, space: HeldSpace, ids: tuple[bytes, ...]) -> m.SpaceBodies:
+    def _serve_bodies(self, space: LocalSpace, ids: tuple[bytes, ...]) -> m.SpaceBodies:
         select = "SELECT data FROM notes JOIN bodies USING (row) WHERE space = ? AND id = ?"
         bodies = (
             self._tables.one(f"{select} AND is_counted", space.number, id_) or b"" for id_ in ids
@@ -367,7 +367,7 @@ class Exchange:
         """
         return self._tables.count_bytes() <= self._tables.bytes_max * 5 // 4
 
-    def _store_entries(self, space: HeldSpace, statements: tuple[bytes, ...]) -> bool:
+    def _store_entries(self, space: LocalSpace, statements: tuple[bytes, ...]) -> bool:
         tables = self._tables
         if not statements or not self._can_store_entries():
             return False
@@ -377,7 +377,7 @@ class Exchange:
             fold.apply_quotas(tables, space)
         return any(accepted)
 
-    def _store_bodies(self, space: HeldSpace, bodies: dict[int, bytes]) -> bool:
+    def _store_bodies(self, space: LocalSpace, bodies: dict[int, bytes]) -> bool:
         select = f"SELECT row, n.id, l.id, size FROM {fold.NOTES} WHERE row {IN_LIST} AND {MISSING}"
         arrived = []
         invalid = []
@@ -403,7 +403,7 @@ class Exchange:
         self.received_bodies += len(arrived)
         return True
 
-    def _has_whole_log(self, space: HeldSpace, id_: bytes, length: int) -> bool:
+    def _has_whole_log(self, space: LocalSpace, id_: bytes, length: int) -> bool:
         if space.is_leaving:  # two members that leave at once must not rely on each other
             return False
         log = logs.find_log(self._tables, space, id_)

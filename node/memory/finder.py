@@ -22,7 +22,7 @@ from identity.keys import compute_peer_id
 from node.memory import fold, schemas
 from node.memory.fold import NOTES
 from node.memory.schemas import AGENT_TAG
-from node.memory.tables import IN_LIST, MISSING, HeldSpace, Tables
+from node.memory.tables import IN_LIST, MISSING, LocalSpace, NoteTables
 from node.problem import Problem, not_found
 from protocols.memory.notes import Note
 
@@ -70,7 +70,7 @@ class Filter:
 
 
 def render_filter(
-    tables: Tables, space: HeldSpace, note_filter: Filter
+    tables: NoteTables, space: LocalSpace, note_filter: Filter
 ) -> tuple[str, list[object]]:
     """Translate a filter into an SQL condition on `NOTES`, and its parameters."""
     parts = ["coalesce(expires_ms > ?, 1)", "is_live"]
@@ -109,12 +109,12 @@ def render_filter(
     return " AND ".join(parts), values
 
 
-def _encode_trusted(tables: Tables, space: HeldSpace) -> str:
+def _encode_trusted(tables: NoteTables, space: LocalSpace) -> str:
     """The trusted accounts as a JSON list, to compare with `hex(author)` in SQL."""
     return json.dumps([key.hex().upper() for key in fold.list_trusted(tables, space)])
 
 
-def _list_versions_valid_at(tables: Tables, space: HeldSpace, at_ms: int) -> list[int]:
+def _list_versions_valid_at(tables: NoteTables, space: LocalSpace, at_ms: int) -> list[int]:
     """Find the earlier versions that were valid at the time `at_ms`. For each live note that was
     not valid then, returns the rows of its latest earlier versions that were.
     """
@@ -134,13 +134,15 @@ def _list_versions_valid_at(tables: Tables, space: HeldSpace, at_ms: int) -> lis
     )
 
 
-def _list_by_prefix(tables: Tables, space: HeldSpace, prefix: str, condition: str) -> list[int]:
+def _list_by_prefix(
+    tables: NoteTables, space: LocalSpace, prefix: str, condition: str
+) -> list[int]:
     low, high = (bytes.fromhex(prefix.ljust(64, digit)) for digit in "0f")
     select = f"SELECT row FROM notes WHERE space = ? AND id BETWEEN ? AND ? AND {condition} LIMIT 2"
     return tables.column(select, space.number, low, high)
 
 
-def complete_id(tables: Tables, space: HeldSpace, text: str) -> str:
+def complete_id(tables: NoteTables, space: LocalSpace, text: str) -> str:
     """The whole id of the note whose id begins with `text`. A key, a thread, or a text that begins
     no id is returned as it is. Raises Problem if it begins several."""
     if not (_HEX_ID.fullmatch(text) and _list_by_prefix(tables, space, text, _READABLE)):
@@ -152,7 +154,7 @@ def complete_id(tables: Tables, space: HeldSpace, text: str) -> str:
     return full_id.hex()
 
 
-def find_row(tables: Tables, space: HeldSpace, prefix: str, condition: str = _READABLE) -> int:
+def find_row(tables: NoteTables, space: LocalSpace, prefix: str, condition: str = _READABLE) -> int:
     """The row of the note whose id begins with `prefix`. Raises Problem."""
     rows = _list_by_prefix(tables, space, prefix.strip(), condition)
     if not rows:
@@ -162,7 +164,7 @@ def find_row(tables: Tables, space: HeldSpace, prefix: str, condition: str = _RE
     return rows[0]
 
 
-def has_arrived(tables: Tables, space: HeldSpace, prefix: str) -> bool:
+def has_arrived(tables: NoteTables, space: LocalSpace, prefix: str) -> bool:
     """Whether the write with this id prefix has arrived: its body is here or was erased, and no
     other body of its log entry is missing."""
     if rows := _list_by_prefix(tables, space, prefix, "(is_held OR is_erased)"):
@@ -175,7 +177,7 @@ def has_arrived(tables: Tables, space: HeldSpace, prefix: str) -> bool:
     return False
 
 
-def lacks_successor(tables: Tables, space: HeldSpace, key: str) -> bool:
+def lacks_successor(tables: NoteTables, space: LocalSpace, key: str) -> bool:
     """Whether this key has no live note only because the replacing note's body has yet to
     arrive."""
     return not list_live(tables, space, key, 1) and bool(
@@ -191,7 +193,7 @@ def lacks_successor(tables: Tables, space: HeldSpace, key: str) -> bool:
     )
 
 
-def list_live(tables: Tables, space: HeldSpace, key: str, limit: int = -1) -> list[int]:
+def list_live(tables: NoteTables, space: LocalSpace, key: str, limit: int = -1) -> list[int]:
     """The rows of the live notes under a key. The query uses an index of live notes, so its cost
     does not grow with the number of replaced versions.
     """
@@ -199,19 +201,19 @@ def list_live(tables: Tables, space: HeldSpace, key: str, limit: int = -1) -> li
     return tables.column(f"{select} AND is_live LIMIT ?", space.number, key, limit)
 
 
-def list_all_versions(tables: Tables, space: HeldSpace, key: str) -> list[int]:
+def list_all_versions(tables: NoteTables, space: LocalSpace, key: str) -> list[int]:
     """The rows of all notes under a key, including replaced and withdrawn versions."""
     return tables.column("SELECT row FROM notes WHERE space = ? AND key = ?", space.number, key)
 
 
-def show(tables: Tables, space: HeldSpace, prefix: str) -> schemas.NoteShown:
+def show(tables: NoteTables, space: LocalSpace, prefix: str) -> schemas.NoteShown:
     """Describe the note whose id begins with `prefix`. Raises Problem."""
     return describe(tables, space, [find_row(tables, space, prefix)])[0]
 
 
 def search(
-    tables: Tables,
-    space: HeldSpace,
+    tables: NoteTables,
+    space: LocalSpace,
     question: str,
     limit: int,
     note_filter: Filter,
@@ -248,13 +250,13 @@ def search(
     )
 
 
-def _find_rows_by_id(tables: Tables, space: HeldSpace, start: str) -> list[int]:
+def _find_rows_by_id(tables: NoteTables, space: LocalSpace, start: str) -> list[int]:
     is_id = _HEX_ID.fullmatch(start) and _list_by_prefix(tables, space, start, _READABLE)
     return [find_row(tables, space, start)] if is_id else []
 
 
 def list_related(
-    tables: Tables, space: HeldSpace, start: str, steps: int, kind: str | None, now_ms: int
+    tables: NoteTables, space: LocalSpace, start: str, steps: int, kind: str | None, now_ms: int
 ) -> schemas.Notes:
     """The live notes within `steps` links of `start`, in either direction.
 
@@ -324,7 +326,7 @@ _LATER = _VERSIONS.format(
 )
 
 
-def _walk_versions(tables: Tables, rows: Iterable[int], *queries: str) -> dict[int, set[int]]:
+def _walk_versions(tables: NoteTables, rows: Iterable[int], *queries: str) -> dict[int, set[int]]:
     """Find the other versions of the notes in `rows`, by repeating the queries in `queries` (for
     earlier or later versions). Returns a map from each row found to the rows that it replaced.
     """
@@ -339,12 +341,12 @@ def _walk_versions(tables: Tables, rows: Iterable[int], *queries: str) -> dict[i
     return replaced
 
 
-def list_earlier(tables: Tables, rows: Iterable[int]) -> list[int]:
+def list_earlier(tables: NoteTables, rows: Iterable[int]) -> list[int]:
     """The rows of these notes, and of all earlier versions that they replaced."""
     return list(_walk_versions(tables, rows, _EARLIER))
 
 
-def list_history(tables: Tables, space: HeldSpace, start: str) -> schemas.Notes:
+def list_history(tables: NoteTables, space: LocalSpace, start: str) -> schemas.Notes:
     """List the versions of the note or key `start`, oldest first; only the last WALKED_MAX if there
     are more. Raises Problem.
     """
@@ -364,7 +366,9 @@ def list_history(tables: Tables, space: HeldSpace, start: str) -> schemas.Notes:
     )
 
 
-def describe(tables: Tables, space: HeldSpace, rows: list[int]) -> tuple[schemas.NoteShown, ...]:
+def describe(
+    tables: NoteTables, space: LocalSpace, rows: list[int]
+) -> tuple[schemas.NoteShown, ...]:
     trusted = fold.list_trusted(tables, space)
     records = tables.all(
         "SELECT n.row, n.id, author, is_replaced, data, citation,"
@@ -380,7 +384,7 @@ def describe(tables: Tables, space: HeldSpace, rows: list[int]) -> tuple[schemas
 
 
 def _describe(
-    tables: Tables, space: HeldSpace, columns: Any, is_trusted: bool
+    tables: NoteTables, space: LocalSpace, columns: Any, is_trusted: bool
 ) -> schemas.NoteShown:
     row, id_, author, is_replaced, data, cited, useful, is_in_conflict = columns
     note = fold.load_body(data)
@@ -421,7 +425,7 @@ def _describe(
     )
 
 
-def _list_conflicting(tables: Tables, row: int) -> tuple[str, ...]:
+def _list_conflicting(tables: NoteTables, row: int) -> tuple[str, ...]:
     selects = (
         f"SELECT r.id FROM notes n CROSS JOIN {rivals} AND n.row = ? LIMIT ?"
         for rivals in _CONFLICTING_NOTES_SQL
@@ -452,7 +456,7 @@ def measure_depth(value: Any) -> int:
     return depth
 
 
-def count_notes(tables: Tables, space: HeldSpace) -> tuple[int, int, int]:
+def count_notes(tables: NoteTables, space: LocalSpace) -> tuple[int, int, int]:
     """How many notes are live, how many bodies are missing, and how many notes are in conflict."""
     count = "SELECT count(*) FROM notes n INDEXED BY notes_{} WHERE space = ? AND {}".format
     in_conflict = f"is_live AND {_IN_CONFLICT}"
@@ -468,6 +472,6 @@ def count_notes(tables: Tables, space: HeldSpace) -> tuple[int, int, int]:
     return live, missing, sum(conflicts)
 
 
-def list_documents(tables: Tables, space: HeldSpace) -> list[str]:
+def list_documents(tables: NoteTables, space: LocalSpace) -> list[str]:
     select = "SELECT DISTINCT document FROM notes WHERE space = ? AND document IS NOT NULL"
     return tables.column(f"{select} AND is_counted ORDER BY 1", space.number)

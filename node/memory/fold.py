@@ -22,9 +22,9 @@ from msgspec.structs import replace
 
 from identity import cbor, schema
 from node.memory import terms
-from node.memory.index import Row
+from node.memory.index import IndexRow
 from node.memory.schemas import NoteTask
-from node.memory.tables import IN_LIST, HeldSpace, Tables
+from node.memory.tables import IN_LIST, LocalSpace, NoteTables
 from protocols.memory.notes import BODY_BYTES_MAX, Body, DocumentChange, Note
 from protocols.memory.roster import ALL_ENTRIES
 
@@ -78,7 +78,7 @@ def load_body(data: bytes) -> Body:
     return body
 
 
-def store_bodies(tables: Tables, space: HeldSpace, arrived: Collection[ReceivedBody]) -> None:
+def store_bodies(tables: NoteTables, space: LocalSpace, arrived: Collection[ReceivedBody]) -> None:
     db = tables.db
     notes = {item.row: item.body for item in arrived if isinstance(item.body, Note)}
     db.executemany(
@@ -129,7 +129,10 @@ def _get_times(note: Note) -> tuple[int | None, ...]:
 
 
 def settle(
-    tables: Tables, space: HeldSpace, rows: Iterable[int], decoded: dict[int, Note] | None = None
+    tables: NoteTables,
+    space: LocalSpace,
+    rows: Iterable[int],
+    decoded: dict[int, Note] | None = None,
 ) -> None:
     """Recompute the state of these notes, and update the search index. `decoded` holds decoded
     bodies by row, which need not be read again."""
@@ -140,7 +143,7 @@ def settle(
 
 
 def _recompute_batch(
-    tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int, Note]
+    tables: NoteTables, space: LocalSpace, rows: list[int], decoded: dict[int, Note]
 ) -> None:
     states = tables.all(
         "SELECT row, is_counted, is_replaced, is_live, is_held, document IS NOT NULL,"
@@ -189,7 +192,7 @@ def _recompute_batch(
     erase(tables, space, forgotten)
 
 
-def _rescue_own(tables: Tables, space: HeldSpace, forgotten: list[int]) -> None:
+def _rescue_own(tables: NoteTables, space: LocalSpace, forgotten: list[int]) -> None:
     """Set aside those of these notes that this account has written, and only others forgotten."""
     if forgotten:
         tables.all(
@@ -203,7 +206,9 @@ def _rescue_own(tables: Tables, space: HeldSpace, forgotten: list[int]) -> None:
         )
 
 
-def _index(tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int, Note]) -> None:
+def _index(
+    tables: NoteTables, space: LocalSpace, rows: list[int], decoded: dict[int, Note]
+) -> None:
     """Add those of the notes in `rows` that are searchable to the search index.
 
     A live note is also found by the words of its neighbours in its thread (its conversation or
@@ -222,7 +227,9 @@ def _index(tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int,
         thread = note.thread if is_live else None
         context = (thread, note.written_ms, note.speaker, time_ms)
         labels = (note.thread or "", *note.tags)
-        indexed.append(Row(row, author, note.text, *context, labels, compute_content_digest(note)))
+        indexed.append(
+            IndexRow(row, author, note.text, *context, labels, compute_content_digest(note))
+        )
     tables.index.add(space.id, indexed)
 
 
@@ -232,7 +239,7 @@ def compute_content_digest(note: Note) -> bytes:
     return hashlib.sha256(msgspec.msgpack.encode(content)).digest()[:_CONTENT_DIGEST_BYTES]
 
 
-def renew_index(tables: Tables) -> None:
+def renew_index(tables: NoteTables) -> None:
     """Rebuild the search index if it was built with another version of `terms.py`, which splits
     texts into words.
     """
@@ -249,7 +256,9 @@ def renew_index(tables: Tables) -> None:
         tables.put_setting("terms", terms.VERSION)
 
 
-def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool = True) -> None:
+def erase(
+    tables: NoteTables, space: LocalSpace, rows: list[int], *, is_urgent: bool = True
+) -> None:
     """Delete these notes' bodies, and all data derived from them. They are never fetched again."""
     if not rows:
         return
@@ -291,7 +300,7 @@ def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool 
             tables.all(f"DELETE FROM {table} WHERE row {IN_LIST}", rows_json)
 
 
-def count_used(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
+def count_used(tables: NoteTables, space: LocalSpace, author: bytes) -> tuple[int, int]:
     """The number and the total size of an account's bodies that are not erased: the part of its
     quota that it uses.
     """
@@ -300,7 +309,7 @@ def count_used(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, in
     return int(notes), int(size)
 
 
-def apply_quotas(tables: Tables, space: HeldSpace) -> None:
+def apply_quotas(tables: NoteTables, space: LocalSpace) -> None:
     """Mark the notes that exceed their author's quota, so that they do not count, and unmark those
     that fit again. Only accounts whose logs have changed are examined, and each only up to its
     quota.
@@ -328,7 +337,7 @@ def apply_quotas(tables: Tables, space: HeldSpace) -> None:
     tables.all("UPDATE logs SET is_changed = 0 WHERE space = ? AND is_changed", space.number)
 
 
-def _list_within_quota(tables: Tables, space: HeldSpace, author: bytes) -> Iterator[int]:
+def _list_within_quota(tables: NoteTables, space: LocalSpace, author: bytes) -> Iterator[int]:
     """The rows of an account's bodies in log order, until its quota is used up."""
     assert space.roster is not None
     notes_left = space.roster.notes_max
@@ -349,7 +358,9 @@ def _list_within_quota(tables: Tables, space: HeldSpace, author: bytes) -> Itera
             yield row
 
 
-def recompute_entries(tables: Tables, space: HeldSpace, log: int, start: int, end: int) -> None:
+def recompute_entries(
+    tables: NoteTables, space: LocalSpace, log: int, start: int, end: int
+) -> None:
     """Recompute the notes that a log's entries from `start` up to `end` list or mark, after those
     entries have begun or ceased to count."""
     in_range = "m.log = ?1 AND m.position >= ?2 AND m.position < ?3"
@@ -363,7 +374,7 @@ def recompute_entries(tables: Tables, space: HeldSpace, log: int, start: int, en
     settle(tables, space, rows)
 
 
-def adopt_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
+def adopt_roster(tables: NoteTables, space: LocalSpace, data: bytes) -> None:
     """Store a new roster, and recompute the notes that it affects. Raises InvalidBytes."""
     with tables.change():
         space.set_roster(data)
@@ -389,7 +400,7 @@ def adopt_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
         tables.index.set_insiders(space.id, list_insiders(tables, space))
 
 
-def set_regard(tables: Tables, space: HeldSpace, account: bytes, regard: str) -> None:
+def set_regard(tables: NoteTables, space: LocalSpace, account: bytes, regard: str) -> None:
     with tables.change():
         tables.all("DELETE FROM regards WHERE space = ? AND account = ?", space.number, account)
         if regard != "neutral":
@@ -400,7 +411,7 @@ def set_regard(tables: Tables, space: HeldSpace, account: bytes, regard: str) ->
         space.version += 1
 
 
-def list_trusted(tables: Tables, space: HeldSpace) -> set[bytes]:
+def list_trusted(tables: NoteTables, space: LocalSpace) -> set[bytes]:
     """The trusted accounts: this node, the editors, and those whom the owner trusts; but nobody
     whom the owner distrusts or has muted."""
     editors = {key for key, member in space.members.items() if member.role == "editor"}
@@ -408,7 +419,7 @@ def list_trusted(tables: Tables, space: HeldSpace) -> set[bytes]:
     return {tables.key.public} | trusted_by_owner | (editors - space.regards.keys())
 
 
-def list_insiders(tables: Tables, space: HeldSpace) -> set[bytes]:
+def list_insiders(tables: NoteTables, space: LocalSpace) -> set[bytes]:
     """The accounts whose notes are ranked in searches like this node's own: the trusted accounts,
     and the writers of a space that is not public. The writers of a public space are left out,
     because they may be strangers to its readers.
@@ -419,7 +430,7 @@ def list_insiders(tables: Tables, space: HeldSpace) -> set[bytes]:
 
 
 def list_expired(
-    tables: Tables, space: HeldSpace, now_ms: int, *, by_default: bool
+    tables: NoteTables, space: LocalSpace, now_ms: int, *, by_default: bool
 ) -> list[tuple[int, bytes, bytes]]:
     """The row, id and author of each note that is past its own expiry time.
 

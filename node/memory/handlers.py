@@ -21,11 +21,11 @@ from node.api.handlers.base import Handlers, handles
 from node.ledger.light.following import refuse_light
 from node.machine.clock import read_clock_ms
 from node.memory import finder, listing, routes, schemas, writer
-from node.memory.keeper import Keeper
+from node.memory.keeper import SpaceKeeper
 from node.memory.meaning.service import Meaning
 from node.memory.schemas import PRIVATE
-from node.memory.service import Memory
-from node.memory.tables import HeldSpace
+from node.memory.service import MemoryService
+from node.memory.tables import LocalSpace
 from node.pages import cut_page
 from node.problem import Problem
 from protocols.genesis import MAIN_COMMITTEE
@@ -98,12 +98,12 @@ class MemoryHandlers(Handlers):
     """Handles the HTTP requests about notes and spaces."""
 
     @property
-    def _memory(self) -> Memory:
-        return self._node.services[Memory]
+    def _memory(self) -> MemoryService:
+        return self._node.services[MemoryService]
 
     @property
-    def _keeper(self) -> Keeper:
-        return self._node.services[Keeper]
+    def _keeper(self) -> SpaceKeeper:
+        return self._node.services[SpaceKeeper]
 
     @handles(routes.ADD)
     async def _add(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
@@ -114,9 +114,11 @@ class MemoryHandlers(Handlers):
         tasks = dict.fromkeys(draft.task for draft in body.notes if draft.task)
         proofs = {task: await self._prove(task) for task in tasks}
 
-        def prepare(number: int, draft: schemas.NoteDraft) -> writer.Draft:
+        def prepare(number: int, draft: schemas.NoteDraft) -> writer.ValidatedNote:
             note = _make_note(number, draft, proofs.get(draft.task or ""), now_ms)
-            return writer.Draft(note, draft.replaces, self._memory.sources.verify_citation(note))
+            return writer.ValidatedNote(
+                note, draft.replaces, self._memory.sources.verify_citation(note)
+            )
 
         now_ms = read_clock_ms()
         drafts = await trio.to_thread.run_sync(
@@ -231,7 +233,7 @@ class MemoryHandlers(Handlers):
         )
 
     async def _run_search(
-        self, question: str, note_filter: finder.Filter, space: HeldSpace, limit: int
+        self, question: str, note_filter: finder.Filter, space: LocalSpace, limit: int
     ) -> Response:
         scores = self._memory.begin_search(space)
         run = self._memory.store.run
@@ -344,16 +346,16 @@ class MemoryHandlers(Handlers):
         )
         return await self._describe(local_space)
 
-    async def _open(self, name: str) -> HeldSpace:
+    async def _open(self, name: str) -> LocalSpace:
         await self._memory.prepare_for_agent()
         return self._memory.find(name)
 
-    async def _find_space_and_wait(self, name: str, after: str | None) -> HeldSpace:
+    async def _find_space_and_wait(self, name: str, after: str | None) -> LocalSpace:
         space = await self._open(name)
         await self._memory.wait_for(space, after)
         return space
 
-    async def _describe(self, space: HeldSpace) -> Response:
+    async def _describe(self, space: LocalSpace) -> Response:
         return answer(await self._keeper.describe(space))
 
 
@@ -400,7 +402,7 @@ def _make_note(number: int, draft: schemas.NoteDraft, proof: TaskProof | None, n
 
 
 @contextmanager
-def _feed_space_changes(memory: Memory, space: HeldSpace) -> Iterator[ReadEvents]:
+def _feed_space_changes(memory: MemoryService, space: LocalSpace) -> Iterator[ReadEvents]:
     version = -1
 
     async def read() -> bytes:

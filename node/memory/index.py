@@ -29,8 +29,8 @@ from typing import NamedTuple
 from node.memory import terms
 from node.memory.coverage import Coverage, count_matches
 from node.memory.ranking import (
-    Candidate,
     Measure,
+    NoteCandidate,
     SearchHit,
     interleave,
     merge_results,
@@ -84,7 +84,7 @@ RowFilter = Callable[[list[int]], Collection[int]]
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class IndexRow:
     """The fields of a note that the index needs."""
 
     row: int
@@ -142,7 +142,7 @@ class Index:
             for name in (*words, "search_tables", "search_authors", "search_rows", "search_notes"):
                 self._db.execute(f"DROP TABLE IF EXISTS {name}")
 
-    def add(self, space: bytes, rows: Iterable[Row]) -> None:
+    def add(self, space: bytes, rows: Iterable[IndexRow]) -> None:
         """Index notes. Rows that are indexed already are skipped, unless their terms differ."""
         by_row = {note.row: note for note in rows}
         new = {row: _to_indexed(note) for row, note in by_row.items()}
@@ -247,8 +247,8 @@ class Index:
         outsider_order = [numbers[author] for author in others if author in numbers]
         similar = self._group_near(space, near)
         searched_words = list[str]()
-        insiders = list[Candidate]()
-        outsiders = list[Candidate]()
+        insiders = list[NoteCandidate]()
+        outsiders = list[NoteCandidate]()
         tables = self._list_tables(space)
         coverage = Coverage(self._db, tables)
         for table, is_insider, notes in tables:
@@ -294,7 +294,7 @@ class Index:
         k: int,
         keep: RowFilter | None,
         measure: Measure,
-    ) -> Iterator[list[Candidate]]:
+    ) -> Iterator[list[NoteCandidate]]:
         """Yield the ranked candidates of each group of authors that has a match. A group is
         identified by an outsider's number, or by 0 for all insiders together.
         """
@@ -353,7 +353,7 @@ class Index:
 
     def _select_best(
         self, scored: list[tuple[int, float]], count: int, keep: RowFilter | None
-    ) -> list[Candidate]:
+    ) -> list[NoteCandidate]:
         """The best `count` of the rows that `keep` lets through, best first."""
         scored.sort(key=itemgetter(1), reverse=True)
         best: list[tuple[int, float]] = []
@@ -372,7 +372,7 @@ class Index:
             f"SELECT row, circle, thread, speaker FROM search_notes WHERE row {_IN_LIST}",
             (json.dumps(list(scores)),),
         )
-        candidates = (Candidate(row, scores[row], *rest) for row, *rest in cursor)
+        candidates = (NoteCandidate(row, scores[row], *rest) for row, *rest in cursor)
         return sorted(candidates, key=lambda candidate: (-candidate.score, candidate.row))
 
     def _register_author(self, space: bytes, author: bytes) -> tuple[int, bool]:
@@ -504,7 +504,7 @@ class Index:
         )
 
 
-def _to_indexed(note: Row) -> _Indexed:
+def _to_indexed(note: IndexRow) -> _Indexed:
     speaker = " ".join(terms.split_words(note.speaker or ""))
     day = _format_day(note.time_ms)
     text, labels = (" ".join(terms.split(part)) for part in (note.text, "\n".join(note.labels)))

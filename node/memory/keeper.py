@@ -19,8 +19,8 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.ledger.light.following import refuse_light
 from node.memory import finder, fold, logs, schemas, writer
 from node.memory.local_spaces import add_suffix, choose_name
-from node.memory.service import Memory, render_address
-from node.memory.tables import HeldSpace, Tables
+from node.memory.service import MemoryService, render_address
+from node.memory.tables import LocalSpace, NoteTables
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.services.orders import order, require_rules
@@ -39,7 +39,7 @@ node does.
 """
 
 
-class Keeper:
+class SpaceKeeper:
     """Carries out the owner's requests to create, join, leave and change spaces. Methods may raise
     Problem, and may be cancelled.
     """
@@ -47,7 +47,7 @@ class Keeper:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._me = node.key.public
-        self._memory = node.services[Memory]
+        self._memory = node.services[MemoryService]
         self._store = self._memory.store
         self._lock = trio.Lock()
 
@@ -78,7 +78,7 @@ class Keeper:
                     f" {', '.join(names)}: make it a member, or run `econode cell deny {account}`"
                 )
 
-    async def create(self, request: schemas.SpaceOrder) -> HeldSpace:
+    async def create(self, request: schemas.SpaceOrder) -> LocalSpace:
         if "/" in request.name:
             detail = f"expected a name without a slash, got {request.name!r}"
             raise Problem("invalid-request", detail, where="name")
@@ -104,11 +104,11 @@ class Keeper:
                 )
             except Problem as problem:
                 if space.roster is None and problem.status < 500:
-                    await self._store.run(Tables.drop_space, space)
+                    await self._store.run(NoteTables.drop_space, space)
                 raise
         return space
 
-    async def join(self, request: schemas.SpaceJoin) -> HeldSpace:
+    async def join(self, request: schemas.SpaceJoin) -> LocalSpace:
         keeper_id, _, title = request.address.rpartition("/")
         keeper = parse_peer_id(keeper_id)
         with trio.move_on_after(_CELL_SECONDS):
@@ -123,7 +123,7 @@ class Keeper:
             await self._memory.wait_caught_up(space)
         return space
 
-    async def leave_space(self, space: HeldSpace) -> str | None:
+    async def leave_space(self, space: LocalSpace) -> str | None:
         """Erase a space here, unless it may have notes that exist nowhere else. Returns the name
         of the copy that then stays."""
         was_left = space.is_left
@@ -137,7 +137,7 @@ class Keeper:
             space.is_leaving = True
             try:
                 if is_copy or await self._memory.hand_over(space):
-                    await self._store.run(Tables.drop_space, space)
+                    await self._store.run(NoteTables.drop_space, space)
                     return None
                 await self._store.run(_keep_copy, space)
                 return space.name
@@ -152,26 +152,26 @@ class Keeper:
                 remedy = f"choose another name, or erase them: econode space leave {space.name}"
                 raise Problem("name-taken", detail, remedy=remedy, status=409)
 
-    async def change(self, request: schemas.SpaceOrder) -> HeldSpace:
+    async def change(self, request: schemas.SpaceOrder) -> LocalSpace:
         space = self._memory.find(request.name)
         await self._revise_roster(space, lambda _, roster: _apply_settings(roster, request))
         return space
 
-    async def set_role(self, space: HeldSpace, account: bytes, role: schemas.Role) -> None:
+    async def set_role(self, space: LocalSpace, account: bytes, role: schemas.Role) -> None:
         if account == space.keeper and role != "editor":
             raise Problem("invalid-request", "a space's keeper stays an editor", where="account")
         is_known = account in space.members or space.may_read(account)
         if role not in rosters.MEMBER_ROLES and not is_known:
             raise not_found("member", compute_peer_id(account), "see `econode space show`")
 
-        def revise(tables: Tables, roster: Roster) -> Roster:
+        def revise(tables: NoteTables, roster: Roster) -> Roster:
             return rosters.set_role(
                 roster, account, role, logs.list_log_lengths(tables, space, account)
             )
 
         await self._revise_roster(space, revise)
 
-    async def set_regard(self, space: HeldSpace, account: bytes, regard: schemas.Regard) -> None:
+    async def set_regard(self, space: LocalSpace, account: bytes, regard: schemas.Regard) -> None:
         if account == self._me or account not in space.members:
             raise not_found("other member", compute_peer_id(account), "see `econode space show`")
         if regard != "neutral" and len(space.regards.keys() | {account}) > REGARDS_MAX:
@@ -181,7 +181,7 @@ class Keeper:
             raise Problem("too-many-regards", detail, remedy="unmute some", status=409)
         await self._store.run(fold.set_regard, space, account, regard)
 
-    async def describe(self, space: HeldSpace) -> schemas.Space:
+    async def describe(self, space: LocalSpace) -> schemas.Space:
         connected = {
             key for key in space.members if key == self._me or self._memory.is_connected(key)
         }
@@ -193,7 +193,7 @@ class Keeper:
         state = self._node.main.chain.state
         return state.books.cells.get(keeper, SPACE_CELL_PREFIX + title, state.time_ms)
 
-    async def _ensure_local_space(self, keeper: bytes, title: str, name: str) -> HeldSpace:
+    async def _ensure_local_space(self, keeper: bytes, title: str, name: str) -> LocalSpace:
         id_ = rosters.compute_space_id(self._node.genesis.compute_origin(), keeper, title)
         spaces = self._store.get_tables().spaces
         known = spaces.get(id_)
@@ -211,17 +211,17 @@ class Keeper:
             detail = f"this node holds {SPACES_MAX} shared spaces, which is the limit"
             raise Problem("too-many-spaces", detail, remedy="leave one", status=409)
         if known:  # the notes of its copy now reach the other members
-            await self._store.run(Tables.set_left, known, False, name)
+            await self._store.run(NoteTables.set_left, known, False, name)
             return known
-        return await self._store.run(Tables.add_space, id_, name, keeper, title)
+        return await self._store.run(NoteTables.add_space, id_, name, keeper, title)
 
-    async def _wait_for_roster(self, space: HeldSpace) -> None:
+    async def _wait_for_roster(self, space: LocalSpace) -> None:
         await self._memory.tick()
         while not space.is_current:
             await self._store.news.wait()
 
     async def _revise_roster(
-        self, space: HeldSpace, revise: Callable[[Tables, Roster], Roster]
+        self, space: LocalSpace, revise: Callable[[NoteTables, Roster], Roster]
     ) -> None:
         _check_shared(space)
         async with self._lock:
@@ -239,7 +239,7 @@ class Keeper:
             if (roster := await self._store.run(revise, former)) != former:
                 await self._publish_roster(space, roster, cell.revision)
 
-    async def _publish_roster(self, space: HeldSpace, roster: Roster, revision: int) -> None:
+    async def _publish_roster(self, space: LocalSpace, roster: Roster, revision: int) -> None:
         place = self._node.main
         require_rules(place, SINCE.cells, "spaces have rosters")
         books = place.chain.state.books
@@ -266,11 +266,11 @@ class Keeper:
         await self._memory.tick()
 
 
-def _keep_copy(tables: Tables, space: HeldSpace) -> None:
+def _keep_copy(tables: NoteTables, space: LocalSpace) -> None:
     tables.set_left(space, True, choose_name(tables, add_suffix(space.name, "left")))
 
 
-def _check_shared(space: HeldSpace) -> None:
+def _check_shared(space: LocalSpace) -> None:
     if space.is_left:
         remedy = f"join it again: econode space join {render_address(space)}"
         raise Problem("invalid-request", f"this node has left {space.title}", remedy=remedy)
@@ -285,13 +285,13 @@ def _apply_settings(roster: Roster, request: schemas.SpaceOrder) -> Roster:
     return replace(roster, **{name: value for name, value in settings.items() if value is not None})
 
 
-def _classify(space: HeldSpace) -> Literal["private", "public", "group"]:
+def _classify(space: LocalSpace) -> Literal["private", "public", "group"]:
     if space.is_private:
         return "private"
     return "public" if space.roster and space.roster.is_public else "group"
 
 
-def _describe(tables: Tables, space: HeldSpace, connected: set[bytes]) -> schemas.Space:
+def _describe(tables: NoteTables, space: LocalSpace, connected: set[bytes]) -> schemas.Space:
     roster = space.roster
     own = space.members.get(tables.key.public)
     members = tuple(

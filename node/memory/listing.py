@@ -6,7 +6,7 @@ A page costs about as much in a large space as in a small one.
 
 from node.memory import finder, schemas
 from node.memory.finder import Filter
-from node.memory.tables import FOLDER, HeldSpace, Tables
+from node.memory.tables import FOLDER, LocalSpace, NoteTables
 
 _SORTED_MAX = 1_000
 """If at most this many notes have a key prefix, they are fetched through the index of keys and then
@@ -16,8 +16,8 @@ notes.
 
 
 def list_notes(
-    tables: Tables,
-    space: HeldSpace,
+    tables: NoteTables,
+    space: LocalSpace,
     note_filter: Filter,
     cursor: str,
     limit: int,
@@ -53,7 +53,7 @@ def list_notes(
     return schemas.Notes(finder.describe(tables, space, page_rows), next_cursor)
 
 
-def _choose_index(tables: Tables, space: HeldSpace, note_filter: Filter, newest: bool) -> str:
+def _choose_index(tables: NoteTables, space: LocalSpace, note_filter: Filter, newest: bool) -> str:
     if note_filter.at_ms is not None or note_filter.replaced:
         return ""
     if note_filter.key is not None or (
@@ -65,7 +65,7 @@ def _choose_index(tables: Tables, space: HeldSpace, note_filter: Filter, newest:
     return f"INDEXED BY notes_{'live_by_time' if newest else 'live'}"
 
 
-def _has_few_notes_under(tables: Tables, space: HeldSpace, prefix: str) -> bool:
+def _has_few_notes_under(tables: NoteTables, space: LocalSpace, prefix: str) -> bool:
     return not tables.one(
         "SELECT 1 FROM notes INDEXED BY notes_live_by_key WHERE space = ?1 AND is_live"
         " AND key >= ?2 AND key < ?2 || x'ff' LIMIT 1 OFFSET ?3",
@@ -76,8 +76,8 @@ def _has_few_notes_under(tables: Tables, space: HeldSpace, prefix: str) -> bool:
 
 
 def list_folders(
-    tables: Tables,
-    space: HeldSpace,
+    tables: NoteTables,
+    space: LocalSpace,
     note_filter: Filter,
     depth: int | None,
     cursor: str,

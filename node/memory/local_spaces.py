@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from identity import schema
 from node.memory import fold, writer
-from node.memory.tables import FORGOTTEN_PREFIX, HeldSpace, Tables
+from node.memory.tables import FORGOTTEN_PREFIX, LocalSpace, NoteTables
 from protocols.memory.notes import Note
 from protocols.memory.roster import Roster, RosterMember, compute_space_id
 
@@ -21,7 +21,7 @@ _STEM_CHARS_MAX = 48
 _RESCUED_AT_ONCE = 1_000
 
 
-def choose_name(tables: Tables, name: str) -> str:
+def choose_name(tables: NoteTables, name: str) -> str:
     """This name, with a number if a space has it."""
     taken = {space.name for space in tables.spaces.values()}
     if name not in taken:
@@ -34,8 +34,8 @@ def add_suffix(name: str, suffix: str) -> str:
 
 
 def open_local(
-    tables: Tables, network: bytes, title: str, name: str, keep_ms: int = 0
-) -> HeldSpace:
+    tables: NoteTables, network: bytes, title: str, name: str, keep_ms: int = 0
+) -> LocalSpace:
     """The local space with this title. It is made if it is missing."""
     for space in tables.spaces.values():
         if space.is_private and space.title == title:
@@ -50,7 +50,7 @@ def open_local(
     return space
 
 
-def file_rescued(tables: Tables, network: bytes, now_ms: int) -> None:
+def file_rescued(tables: NoteTables, network: bytes, now_ms: int) -> None:
     """Move rescued notes into their spaces, and drop such spaces once they are empty.
 
     Raises Problem if the file is full. The notes then wait.
@@ -70,10 +70,12 @@ def file_rescued(tables: Tables, network: bytes, now_ms: int) -> None:
             tables.all("DELETE FROM rescued WHERE rowid <= ?", rows[-1][0])
 
 
-def _make_draft(data: bytes, now_ms: int) -> writer.Draft:
+def _make_draft(data: bytes, now_ms: int) -> writer.ValidatedNote:
     """A copy counts as written now, so that its space's `keep_ms` ends it. An expiry time of its
     own would also end a note that the owner has restored from it."""
     note = fold.load_body(data)
     assert isinstance(note, Note)
     expires_ms = note.expires_ms and min(note.expires_ms, now_ms + FORGOTTEN_KEPT_MS)
-    return writer.Draft(replace(note, written_ms=now_ms, expires_ms=expires_ms, origin=None))
+    return writer.ValidatedNote(
+        replace(note, written_ms=now_ms, expires_ms=expires_ms, origin=None)
+    )

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from node.memory import fold
-from node.memory.tables import HeldSpace, Tables
+from node.memory.tables import LocalSpace, NoteTables
 from node.problem import Problem
 from protocols.memory import entries
 from protocols.memory.entries import NO_PREVIOUS, Add, Forget, Item, SignedEntry, SpaceEntry
@@ -30,7 +30,7 @@ after a restart, and begins a new one only if that is impossible.
 _IDS_PER_ENTRY = 4_096
 
 
-class Log(NamedTuple):
+class LogRow(NamedTuple):
     """A row of the table `logs`."""
 
     number: int
@@ -44,25 +44,25 @@ class Log(NamedTuple):
 _SELECT_LOGS = "SELECT number, id, length, writes, fork IS NOT NULL FROM logs WHERE space = ?"
 
 
-def find_log(tables: Tables, space: HeldSpace, id_: bytes) -> Log | None:
+def find_log(tables: NoteTables, space: LocalSpace, id_: bytes) -> LogRow | None:
     rows = tables.all(f"{_SELECT_LOGS} AND id = ?", space.number, id_)
-    return Log(*rows[0]) if rows else None
+    return LogRow(*rows[0]) if rows else None
 
 
-def list_log_lengths(tables: Tables, space: HeldSpace, author: bytes) -> list[Cut]:
+def list_log_lengths(tables: NoteTables, space: LocalSpace, author: bytes) -> list[Cut]:
     """The length of each of an account's logs on this node."""
     rows = tables.all(f"{_SELECT_LOGS} AND author = ? ORDER BY id", space.number, author)
-    return [Cut(log.id, log.length) for log in map(Log._make, rows)]
+    return [Cut(log.id, log.length) for log in map(LogRow._make, rows)]
 
 
-def list_with_bodies(tables: Tables, space: HeldSpace) -> list[Log]:
+def list_with_bodies(tables: NoteTables, space: LocalSpace) -> list[LogRow]:
     """The valid part of each log of which this node holds a body that counts."""
     has_body = "EXISTS (SELECT 1 FROM notes WHERE log = number AND is_held AND is_counted)"
     rows = tables.all(f"{_SELECT_LOGS} AND {has_body}", space.number)
-    return [log._replace(length=min(log.length, log.writes)) for log in map(Log._make, rows)]
+    return [log._replace(length=min(log.length, log.writes)) for log in map(LogRow._make, rows)]
 
 
-def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
+def list_heads(tables: NoteTables, space: LocalSpace) -> list[LogHead]:
     rows = tables.all(
         "SELECT id, min(length, writes), coalesce(digest, ?), fork IS NOT NULL AND length < writes"
         " FROM logs l LEFT JOIN entries e ON log = number AND position = min(length, writes) - 1"
@@ -73,14 +73,14 @@ def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
     return [head for head in map(LogHead._make, rows) if head.length or head.is_forked]
 
 
-def _get_digest(tables: Tables, log: Log, position: int) -> bytes:
+def _get_digest(tables: NoteTables, log: LogRow, position: int) -> bytes:
     select = "SELECT digest FROM entries WHERE log = ? AND position = ?"
     if position < 0:
         return NO_PREVIOUS
     return bytes(tables.one(select, log.number, position))
 
 
-def list_at_limit(tables: Tables, space: HeldSpace) -> list[bytes]:
+def list_at_limit(tables: NoteTables, space: LocalSpace) -> list[bytes]:
     """The accounts that have reached LOGS_MAX logs or IDS_MAX note ids in the space. This node
     accepts no further log, or no further entry, from them.
     """
@@ -93,8 +93,8 @@ def list_at_limit(tables: Tables, space: HeldSpace) -> list[bytes]:
 
 
 def list_lacking(
-    tables: Tables,
-    space: HeldSpace,
+    tables: NoteTables,
+    space: LocalSpace,
     peer_heads: Mapping[bytes, LogHead],
     at_limit: Collection[bytes],
 ) -> Iterator[bytes]:
@@ -126,7 +126,7 @@ def list_lacking(
                 yield from proof
 
 
-def accept_entry(tables: Tables, space: HeldSpace, signed: SignedEntry) -> bool:
+def accept_entry(tables: NoteTables, space: LocalSpace, signed: SignedEntry) -> bool:
     """Store an entry if the roster allows it and it continues its log. A different entry for a
     known position is a fork, and ends the log before that position.
 
@@ -158,13 +158,13 @@ def accept_entry(tables: Tables, space: HeldSpace, signed: SignedEntry) -> bool:
     return True
 
 
-def _count_logs_and_ids(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
+def _count_logs_and_ids(tables: NoteTables, space: LocalSpace, author: bytes) -> tuple[int, int]:
     sums = "SELECT count(*), coalesce(sum(ids), 0) FROM logs WHERE space = ? AND author = ?"
     ((log_count, id_count),) = tables.all(sums, space.number, author)
     return log_count, id_count
 
 
-def _open_log(tables: Tables, space: HeldSpace, author: bytes, nonce: bytes) -> Log:
+def _open_log(tables: NoteTables, space: LocalSpace, author: bytes, nonce: bytes) -> LogRow:
     id_ = entries.compute_log_id(space.id, author, nonce)
     tables.all(
         "INSERT OR IGNORE INTO logs (space, id, author, nonce, writes, edits) VALUES (?,?,?,?,?,?)",
@@ -179,7 +179,7 @@ def _open_log(tables: Tables, space: HeldSpace, author: bytes, nonce: bytes) -> 
     return log
 
 
-def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: SignedEntry) -> None:
+def _end_at_fork(tables: NoteTables, space: LocalSpace, log: LogRow, rival: SignedEntry) -> None:
     tables.all(
         "UPDATE logs SET length = ?2, rival = ?3, is_changed = 1,"
         " fork = (SELECT data FROM entries WHERE log = ?1 AND position = ?2) WHERE number = ?1",
@@ -193,7 +193,7 @@ def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: SignedEntry)
     fold.recompute_entries(tables, space, log.number, rival.entry.position, log.length)
 
 
-def _append(tables: Tables, space: HeldSpace, log: Log, signed: SignedEntry) -> None:
+def _append(tables: NoteTables, space: LocalSpace, log: LogRow, signed: SignedEntry) -> None:
     position = signed.entry.position
     entry_key = (log.number, signed.entry.position)
     added: dict[bytes, Add] = {}
@@ -235,7 +235,7 @@ def _append(tables: Tables, space: HeldSpace, log: Log, signed: SignedEntry) -> 
     fold.settle(tables, space, [*new_rows.values(), *marked])
 
 
-def open_own_log(tables: Tables, space: HeldSpace, now_ms: int) -> Log:
+def open_own_log(tables: NoteTables, space: LocalSpace, now_ms: int) -> LogRow:
     """Open or begin the log to which this process appends its writes in a space. Raises Problem.
 
     Each run of the node begins a new log. The database may be a restored copy that lacks entries
@@ -264,7 +264,9 @@ def open_own_log(tables: Tables, space: HeldSpace, now_ms: int) -> Log:
     return log
 
 
-def write_items(tables: Tables, space: HeldSpace, log: Log, items: Sequence[Item]) -> Log:
+def write_items(
+    tables: NoteTables, space: LocalSpace, log: LogRow, items: Sequence[Item]
+) -> LogRow:
     """Sign and store items in the log from `open_own_log`. Returns the updated log."""
     assert space.nonce is not None
     for batch in _split_into_batches(items):

@@ -9,17 +9,17 @@ import json
 from collections.abc import Iterable
 
 from node.grants.purse import ASKER, get_agent
-from node.memory.tables import IN_LIST, HeldSpace, Tables
+from node.memory.tables import IN_LIST, LocalSpace, NoteTables
 from node.problem import Problem
 
 
-def note_written(tables: Tables, rows: Iterable[int]) -> None:
+def note_written(tables: NoteTables, rows: Iterable[int]) -> None:
     if asker := ASKER.get():
         pairs = [(row, asker.grant.id) for row in rows]
         tables.db.executemany("INSERT OR REPLACE INTO makers VALUES (?, ?)", pairs)
 
 
-def note_repeated(tables: Tables, space: HeldSpace, id_: bytes) -> None:
+def note_repeated(tables: NoteTables, space: LocalSpace, id_: bytes) -> None:
     """A repeated note is stored once. If another wrote it first, that one loses the right to it."""
     asker = ASKER.get()
     tables.all(
@@ -31,7 +31,7 @@ def note_repeated(tables: Tables, space: HeldSpace, id_: bytes) -> None:
     )
 
 
-def filter_own(tables: Tables, rows: list[int]) -> list[int]:
+def filter_own(tables: NoteTables, rows: list[int]) -> list[int]:
     """Those of these notes that the request may change: all, unless it is an agent's."""
     if (agent := get_agent()) is None:
         return rows
@@ -39,7 +39,7 @@ def filter_own(tables: Tables, rows: list[int]) -> list[int]:
     return tables.column(select, json.dumps(rows), agent.grant.id)
 
 
-def check_own(tables: Tables, space: HeldSpace, rows: list[int], verb: str) -> None:
+def check_own(tables: NoteTables, space: LocalSpace, rows: list[int], verb: str) -> None:
     """Raise Problem unless the request may change all of these notes."""
     if foreign := set(rows).difference(filter_own(tables, rows)):
         note = tables.one("SELECT id FROM notes WHERE row = ?", min(foreign)).hex()[:16]

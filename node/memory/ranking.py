@@ -31,7 +31,7 @@ class Overlap(NamedTuple):
 Measure = Callable[[list[int]], Mapping[int, Overlap]]
 
 
-class Candidate(NamedTuple):
+class NoteCandidate(NamedTuple):
     """A note that matches a question, with its score by words or by meaning."""
 
     row: int
@@ -55,11 +55,11 @@ class SearchHit:
 
 
 def rank(
-    by_words: Sequence[Candidate],
-    by_meaning: Sequence[Candidate],
+    by_words: Sequence[NoteCandidate],
+    by_meaning: Sequence[NoteCandidate],
     words: set[str],
     measure: Measure | None = None,
-) -> list[Candidate]:
+) -> list[NoteCandidate]:
     """Merge the matches by words and by meaning, each given best first, into one ranking.
 
     A note gets a bonus from the best note of its thread, and another if the question's `words` name
@@ -91,7 +91,7 @@ def rank(
     return sorted(ranked, key=lambda candidate: (-candidate.score, candidate.row))
 
 
-def _weigh_words(by_words: Sequence[Candidate], measure: Measure) -> float:
+def _weigh_words(by_words: Sequence[NoteCandidate], measure: Measure) -> float:
     """The weight of the matches by words, beside those by meaning.
 
     Their scores are relative to the best one, however poor that is. If none shares more than one
@@ -103,7 +103,7 @@ def _weigh_words(by_words: Sequence[Candidate], measure: Measure) -> float:
     return max(overlap.coverage for overlap in overlaps) ** 2
 
 
-def interleave(outsiders: Iterable[Sequence[Candidate]], k: int) -> list[Candidate]:
+def interleave(outsiders: Iterable[Sequence[NoteCandidate]], k: int) -> list[NoteCandidate]:
     """Take at most `k` notes from the outsiders in turn, each one's best first, so that an author
     with many notes cannot crowd out the others."""
     return [
@@ -112,8 +112,8 @@ def interleave(outsiders: Iterable[Sequence[Candidate]], k: int) -> list[Candida
 
 
 def merge_results(
-    insiders: Sequence[Candidate],
-    outsiders: Sequence[Candidate],
+    insiders: Sequence[NoteCandidate],
+    outsiders: Sequence[NoteCandidate],
     coverages: Mapping[int, float],
     k: int,
 ) -> list[SearchHit]:
@@ -138,7 +138,7 @@ def merge_results(
     return results
 
 
-def _thread_key(note: Candidate) -> object:
+def _thread_key(note: NoteCandidate) -> object:
     """The key by which notes of one thread are grouped for the thread's bonus. An outsider's notes
     are grouped apart, so that it gains no bonus by writing into another author's thread.
     """

@@ -13,22 +13,22 @@ import trio
 
 from identity import schema
 from identity.keys import compute_peer_id
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.grants.purse import ASKER
 from node.grants.records import Grant, SpaceLookup
 from node.machine.clock import read_clock_ms
 from node.memory import finder, fold, logs, writer
-from node.memory.exchange import Exchange, Outgoing
+from node.memory.exchange import NoteExchange, Outgoing
 from node.memory.local_spaces import file_rescued, open_local
 from node.memory.schemas import AGENTS, PRIVATE, WAIT_MS, NotesWritten
 from node.memory.sources import Sources
-from node.memory.store import Store
-from node.memory.tables import AGENTS_TITLE, FILE, HeldSpace, Tables
+from node.memory.store import NoteStore
+from node.memory.tables import AGENTS_TITLE, FILE, LocalSpace, NoteTables
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.service_set import Sample
 from node.services.once import ASKED, name_request
-from protocols.ledger.cells.store import Cells
+from protocols.ledger.cells.store import CellStore
 from protocols.memory.messages import FEATURE, MESSAGE_BYTES_MAX, decode_space_message
 from protocols.memory.roster import (
     MEMBER_ROLES,
@@ -61,29 +61,29 @@ _HAND_OVER_LOG_MS = 5_000
 _WINDOW_BYTES = 1 << 20
 
 
-class Memory:
+class MemoryService:
     """The spaces of one node. Methods may raise Problem, and may be cancelled."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._me = node.key.public
-        self.store = Store(node.home.path / FILE)
+        self.store = NoteStore(node.home.path / FILE)
         self.sources = Sources(node)
         self._streams = node.transport.open_side(
             FEATURE, MESSAGE_BYTES_MAX, self._handle_frame, lambda _: None
         )
-        self._exchange: Exchange | None = None
+        self._exchange: NoteExchange | None = None
         self._is_indexed = False
         self._written = self._searches = self._used_bytes = 0
 
     async def load(self) -> None:
         await self.store.open(self._node.key, self._node.config.storage.memory_bytes_max)
         with suppress(Problem):  # an alarm reports it
-            self._exchange = await self.store.run(Exchange, self.sources.verify_citation)
+            self._exchange = await self.store.run(NoteExchange, self.sources.verify_citation)
             await self.store.run(open_local, self._node.genesis.compute_origin(), PRIVATE, PRIVATE)
             await self._renew_index()
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """After a rollback of the ledger, lower the known revisions so that its rosters apply."""
         if cut.is_main:
             await self.store.run(_lower_revisions, cut.place.chain.state.books.cells)
@@ -123,7 +123,7 @@ class Memory:
 
     # --- for requests -------------------------------------------------------------------------
 
-    def list_spaces(self) -> list[HeldSpace]:
+    def list_spaces(self) -> list[LocalSpace]:
         """The spaces that the current request's API token may see."""
         asker = ASKER.get()
         tables = self.store.tables
@@ -143,7 +143,7 @@ class Memory:
                 origin = self._node.genesis.compute_origin()
                 await self.store.run(open_local, origin, AGENTS_TITLE, AGENTS)
 
-    def find(self, name: str) -> HeldSpace:
+    def find(self, name: str) -> LocalSpace:
         """The space with this name or address, if the request's API token may use it."""
         self.store.get_tables()
         for space in self.list_spaces():
@@ -167,8 +167,8 @@ class Memory:
 
     async def write(
         self,
-        space: HeldSpace,
-        drafts: Sequence[writer.Draft],
+        space: LocalSpace,
+        drafts: Sequence[writer.ValidatedNote],
         copies: int,
         wait_ms: int,
         raw_body: bytes,
@@ -183,7 +183,7 @@ class Memory:
 
     async def change(
         self,
-        space: HeldSpace,
+        space: LocalSpace,
         copies: int,
         wait_ms: int,
         work: Callable[..., writer.Written],
@@ -199,7 +199,7 @@ class Memory:
         holders = await self._wait_replicated(space, result.log, copies, wait_ms)
         return NotesWritten(tuple(id_.hex() for id_ in result.ids), holders)
 
-    async def wait_copies(self, space: HeldSpace, written: str, copies: int, wait_ms: int) -> int:
+    async def wait_copies(self, space: LocalSpace, written: str, copies: int, wait_ms: int) -> int:
         """Wait until `copies` other members hold this node's write with the id `written`. Returns
         how many do."""
         log = await self.store.run(_find_log_of, space, bytes.fromhex(written)) if copies else None
@@ -207,7 +207,7 @@ class Memory:
             return 0
         return await self._wait_replicated(space, log, copies, wait_ms)
 
-    async def hand_over(self, space: HeldSpace) -> bool:
+    async def hand_over(self, space: LocalSpace) -> bool:
         """Wait until other members confirm that they hold all notes that this node has of a space.
         False if they have not done so in time."""
         held = await self.store.run(logs.list_with_bodies, space)
@@ -223,7 +223,7 @@ class Memory:
         return False
 
     async def _wait_replicated(
-        self, space: HeldSpace, log: logs.Log, copies: int, wait_ms: int
+        self, space: LocalSpace, log: logs.LogRow, copies: int, wait_ms: int
     ) -> int:
         holders = 0
         with trio.move_on_after(wait_ms / 1_000):
@@ -232,12 +232,12 @@ class Memory:
                 await trio.sleep(pause)
                 pause = min(pause * 1.5, TICK_SECONDS)
                 holders, requests = await self._call_exchange(
-                    [space], Exchange.count_copies, space, log
+                    [space], NoteExchange.count_copies, space, log
                 )
                 self._send(requests)
         return holders
 
-    async def wait_for(self, space: HeldSpace, after: str | None) -> None:
+    async def wait_for(self, space: LocalSpace, after: str | None) -> None:
         """Wait until the note or document operation whose id begins with `after` has arrived."""
         if after is None:
             return
@@ -254,7 +254,7 @@ class Memory:
             status=504,
         )
 
-    async def wait_caught_up(self, space: HeldSpace) -> None:
+    async def wait_caught_up(self, space: LocalSpace) -> None:
         """Wait until this node has pulled the notes of a connected writer. Also returns if no
         writer is connected, or if this node may not read the space.
         """
@@ -264,11 +264,11 @@ class Memory:
             if space.get_role(peer) in WRITING_ROLES and peer != self._me
         ]
         while space.may_read(self._me) and any(map(self.is_connected, writers)):
-            if await self._call_exchange([space], Exchange.has_caught_up, space):
+            if await self._call_exchange([space], NoteExchange.has_caught_up, space):
                 return
             await trio.sleep(_CAUGHT_UP_SECONDS)
 
-    async def wait_successor(self, space: HeldSpace, key: str) -> None:
+    async def wait_successor(self, space: LocalSpace, key: str) -> None:
         """Wait briefly for the body of the note that replaces the one under `key`. A log entry
         arrives before its body, and the key would seem unused in between."""
         with trio.move_on_after(_SUCCESSOR_SECONDS):
@@ -278,12 +278,12 @@ class Memory:
                     return
                 await self.wait_change(space, version)
 
-    async def wait_change(self, space: HeldSpace, version: int) -> None:
+    async def wait_change(self, space: LocalSpace, version: int) -> None:
         """Wait until the space's version differs from `version`."""
         while space.version == version:
             await self.store.news.wait()
 
-    def begin_search(self, space: HeldSpace) -> dict[bytes, int]:
+    def begin_search(self, space: LocalSpace) -> dict[bytes, int]:
         """Return the members' reputations, by which a search orders untrusted authors, and count
         the search. Raises Problem while the search index is outdated.
         """
@@ -304,7 +304,7 @@ class Memory:
         """Read the current roster digests from the keepers' cells, and announce changes to
         peers."""
         spaces = self.store.get_tables().spaces.values()
-        self._send(await self._call_exchange(spaces, Exchange.tick, trio.current_time()))
+        self._send(await self._call_exchange(spaces, NoteExchange.tick, trio.current_time()))
 
     async def _handle_frame(self, peer: bytes, frame: bytes) -> int:
         message = decode_space_message(frame)
@@ -313,19 +313,19 @@ class Memory:
             with suppress(Problem):  # an alarm reports it
                 arguments = (peer, message, trio.current_time())
                 self._send(
-                    await self._call_exchange([space], Exchange.handle, *arguments, asker=peer)
+                    await self._call_exchange([space], NoteExchange.handle, *arguments, asker=peer)
                 )
         return _WINDOW_BYTES
 
     async def _call_exchange(
         self,
-        spaces: Iterable[HeldSpace],
+        spaces: Iterable[LocalSpace],
         method: Callable[..., Any],
         *arguments: Any,
         asker: bytes = b"",
     ) -> Any:
-        """Call a method of `Exchange`, the replication logic, in the database's thread. Its last
-        argument is the set of these spaces' reachable peers.
+        """Call a method of `NoteExchange`, the replication logic, in the database's thread. Its
+        last argument is the set of these spaces' reachable peers.
         """
         exchange = self._exchange
         peers = {asker} if asker else set()
@@ -344,7 +344,7 @@ class Memory:
     def _can_queue_for(self, peer: bytes) -> bool:
         return self._streams.count_waiting_bytes(peer) < WAITING_BYTES_MAX
 
-    def _refresh_roster_digest(self, space: HeldSpace) -> None:
+    def _refresh_roster_digest(self, space: LocalSpace) -> None:
         state = self._node.main.chain.state
         cell = state.books.cells.get(space.keeper, SPACE_CELL_PREFIX + space.title, state.time_ms)
         if cell is not None and len(cell.value) == 32:
@@ -378,7 +378,7 @@ class Memory:
             for space in self.list_spaces():
                 with suppress(Problem):  # an alarm reports it
                     applies_default_expiry = is_default_expiry_due and await self._call_exchange(
-                        [space], Exchange.has_caught_up, space
+                        [space], NoteExchange.has_caught_up, space
                     )
                     await self.store.run(
                         writer.expire, space, read_clock_ms(), applies_default_expiry
@@ -389,7 +389,7 @@ class Memory:
             began = trio.current_time()
             has_tried_scrub = True
             with suppress(Problem):  # an alarm reports it; the retry waits for the usual pause
-                self._used_bytes = await self.store.run(Tables.count_bytes)
+                self._used_bytes = await self.store.run(NoteTables.count_bytes)
                 began = trio.current_time()
                 if began >= next_scrub and await self.store.run(
                     _scrub_if_due, began >= next_expired_scrub
@@ -403,7 +403,7 @@ class Memory:
                 next_scrub = began + max(usual_pause_s, _SCRUB_PAUSE_FACTOR_MIN * scrub_s)
 
 
-def check_copies(space: HeldSpace, copies: int) -> None:
+def check_copies(space: LocalSpace, copies: int) -> None:
     """Raise Problem, before a write, if the space has fewer than `copies` other members."""
     others = max(sum(member.role in MEMBER_ROLES for member in space.members.values()) - 1, 0)
     if copies > others:
@@ -412,33 +412,33 @@ def check_copies(space: HeldSpace, copies: int) -> None:
         raise Problem("invalid-request", detail, where="copies", remedy=remedy)
 
 
-def render_address(space: HeldSpace) -> str:
+def render_address(space: LocalSpace) -> str:
     return f"{compute_peer_id(space.keeper)}/{space.title}"
 
 
 def make_lookup(node: NodeContext) -> SpaceLookup:
-    return SpaceLookup(lambda name: _name_for_tokens(node.services[Memory].find(name)))
+    return SpaceLookup(lambda name: _name_for_tokens(node.services[MemoryService].find(name)))
 
 
-def _may_open(grant: Grant, space: HeldSpace) -> bool:
+def _may_open(grant: Grant, space: LocalSpace) -> bool:
     if space.is_left or space.is_for_forgotten:  # a token must not find what was taken from it
         return False
     return (grant.is_kept and space.name != PRIVATE) or _name_for_tokens(space) in grant.spaces
 
 
-def _name_for_tokens(space: HeldSpace) -> str:
+def _name_for_tokens(space: LocalSpace) -> str:
     """The name by which API tokens refer to a space: its address. The space's name on this node
     would be unsafe, because the owner can later give that name to another space.
     """
     return space.name if space.is_private else render_address(space)
 
 
-def _find_log_of(tables: Tables, space: HeldSpace, id_: bytes) -> logs.Log | None:
+def _find_log_of(tables: NoteTables, space: LocalSpace, id_: bytes) -> logs.LogRow | None:
     select = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
     return logs.find_log(tables, space, tables.one(select, space.number, id_))
 
 
-def _lower_revisions(tables: Tables, cells: Cells) -> None:
+def _lower_revisions(tables: NoteTables, cells: CellStore) -> None:
     with tables.change():
         for space in tables.spaces.values():
             cell = cells.get(space.keeper, SPACE_CELL_PREFIX + space.title)
@@ -447,7 +447,7 @@ def _lower_revisions(tables: Tables, cells: Cells) -> None:
             tables.all(update, space.revision, space.number)
 
 
-def _scrub_if_due(tables: Tables, also_expired: bool) -> bool:
+def _scrub_if_due(tables: NoteTables, also_expired: bool) -> bool:
     is_due = tables.get_setting("must_scrub") or (
         also_expired and tables.get_setting("should_scrub")
     )

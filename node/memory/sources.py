@@ -18,7 +18,7 @@ from crdt.facts import TaskEnded, TaskOpened
 from crdt.facts.tasks import PPM
 from identity.errors import EconodeError
 from node.ledger.audit.prove import ProofReader
-from node.ledger.audit.proven import Trust, check_document
+from node.ledger.audit.proven import TrustRoots, check_document
 from node.ledger.file import open_readonly
 from node.memory.fold import Citation
 from node.memory.schemas import NoteTask
@@ -40,7 +40,7 @@ class Sources:
 
     def __init__(self, node: NodeContext) -> None:
         self._path = node.home.ledger_path
-        self._trust = Trust(node.genesis, make_anchor(node.genesis))
+        self._trust = TrustRoots(node.genesis, make_anchor(node.genesis))
 
     async def complete_proof(self, task: str, result: bytes) -> TaskProof:
         """Complete a note's proof: add the proof of the task's opening to `result`, the proof of

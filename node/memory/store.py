@@ -11,18 +11,18 @@ import trio
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.machine.disk_words import explain
-from node.memory.tables import Tables
+from node.memory.tables import NoteTables
 from node.problem import Problem
 
 
-class Store:
+class NoteStore:
     """Async access to the database of notes. `last_failure` is its last failure, until a write
     succeeds again."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._limiter = trio.CapacityLimiter(1)
-        self.tables: Tables | None = None
+        self.tables: NoteTables | None = None
         self.last_failure: Problem | None = None
         self.news = trio.Event()
         """An event that is set, and replaced by a new one, after each job that wrote to the
@@ -33,20 +33,23 @@ class Store:
         """Open the database. A failure is kept in `last_failure`: the node runs on without its
         notes."""
         try:
-            self.tables = await trio.to_thread.run_sync(Tables, self._path, key, bytes_max)
+            self.tables = await trio.to_thread.run_sync(NoteTables, self._path, key, bytes_max)
         except Problem as problem:
             self.last_failure = problem
         except (OSError, sqlite3.Error, InvalidBytes) as error:
             self.last_failure = self._explain(error)
 
-    def get_tables(self) -> Tables:
+    def get_tables(self) -> NoteTables:
         """The open database. Raises Problem if the file could not be opened."""
         if self.tables is None:
             raise self.last_failure or self._explain(OSError("it is closed"))
         return self.tables
 
     async def run[**P, T](
-        self, work: Callable[Concatenate[Tables, P], T], *arguments: P.args, **keywords: P.kwargs
+        self,
+        work: Callable[Concatenate[NoteTables, P], T],
+        *arguments: P.args,
+        **keywords: P.kwargs,
     ) -> T:
         """Run `work` in the store's thread, and return its result. Once begun, it is not cancelled.
         Raises Problem if the database fails."""

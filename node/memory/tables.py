@@ -3,7 +3,7 @@
 A space's roster lists its members. Its keeper records the roster's digest in a cell, which is a
 small value that the committee agrees on.
 
-Everything here blocks, and runs in the store's thread. The node's thread only reads a `HeldSpace`,
+Everything here blocks, and runs in the store's thread. The node's thread only reads a `LocalSpace`,
 and calls its `follow`.
 
 Each author appends entries to signed logs. An entry lists notes, whose bodies (contents) arrive and
@@ -119,7 +119,7 @@ _LATER_ADDITIONS = (
 
 
 @dataclass(slots=True, eq=False)
-class HeldSpace:
+class LocalSpace:
     """A space of which this node holds a copy. `name` is its name on this node, and `title` is the
     name that its keeper gave it.
     """
@@ -195,7 +195,7 @@ class HeldSpace:
         self.digest = hashlib.sha256(data).digest()
 
 
-class Tables:
+class NoteTables:
     """The open database, with its spaces. Opening it raises OSError, sqlite3.Error or Problem."""
 
     def __init__(self, path: Path, key: PrivateKey, bytes_max: int) -> None:
@@ -210,7 +210,7 @@ class Tables:
             for statement in _LATER_ADDITIONS:
                 self.db.execute(statement)
             self.index = Index(self.db)
-            self.spaces: dict[bytes, HeldSpace] = {}
+            self.spaces: dict[bytes, LocalSpace] = {}
             """The spaces by id. The dict is replaced, never changed, so another thread can read it.
             """
             self._read_spaces()
@@ -234,7 +234,7 @@ class Tables:
         left = set(self.column("SELECT space FROM left_spaces"))
         for *columns, roster in self.all("SELECT * FROM spaces"):
             space_id = columns[1]
-            space = self.spaces.get(space_id) or HeldSpace(*columns)
+            space = self.spaces.get(space_id) or LocalSpace(*columns)
             space.name = columns[2]
             space.is_left = space.number in left
             if roster is None:
@@ -290,12 +290,12 @@ class Tables:
     def put_setting(self, name: str, value: int) -> None:
         self.all("INSERT OR REPLACE INTO settings VALUES (?, ?)", name, value)
 
-    def add_space(self, id_: bytes, name: str, keeper: bytes, title: str) -> HeldSpace:
+    def add_space(self, id_: bytes, name: str, keeper: bytes, title: str) -> LocalSpace:
         self.all("INSERT INTO spaces VALUES (NULL, ?, ?, ?, ?, 0, NULL)", id_, name, keeper, title)
         self._read_spaces()
         return self.spaces[id_]
 
-    def set_left(self, space: HeldSpace, is_left: bool, name: str) -> None:
+    def set_left(self, space: LocalSpace, is_left: bool, name: str) -> None:
         """Turn a space into a copy that is not replicated, or back, and rename it."""
         with self.change():
             self.all("UPDATE spaces SET name = ? WHERE number = ?", name, space.number)
@@ -305,7 +305,7 @@ class Tables:
         space.version += 1
         self._read_spaces()
 
-    def drop_space(self, space: HeldSpace) -> None:
+    def drop_space(self, space: LocalSpace) -> None:
         with self.change():
             self.index.drop(space.id)
             for table, column, parent, key in (

@@ -21,7 +21,7 @@ from identity.keys import compute_peer_id
 from node.grants.purse import get_agent
 from node.memory import finder, fold, logs, makers
 from node.memory.schemas import NoteChoice
-from node.memory.tables import IN_LIST, HeldSpace, Tables
+from node.memory.tables import IN_LIST, LocalSpace, NoteTables
 from node.problem import Problem, not_found
 from protocols.memory.entries import REPLACED_MAX, Add, Forget, Item, Useful
 from protocols.memory.notes import BODY_BYTES_MAX, Body, Note, compute_id
@@ -36,7 +36,7 @@ _IN_ANY_STATE = "1"
 """An SQL condition that all notes meet."""
 
 
-class Draft(NamedTuple):
+class ValidatedNote(NamedTuple):
     """A validated body to write, and the ids or id prefixes of the notes that it replaces."""
 
     body: Body
@@ -50,11 +50,15 @@ class Written(NamedTuple):
     """
 
     ids: list[bytes]
-    log: logs.Log
+    log: logs.LogRow
 
 
 def add(
-    tables: Tables, space: HeldSpace, drafts: Sequence[Draft], now_ms: int, request: str = ""
+    tables: NoteTables,
+    space: LocalSpace,
+    drafts: Sequence[ValidatedNote],
+    now_ms: int,
+    request: str = "",
 ) -> Written:
     """Write all drafts or none. `request` identifies the API request; if it has been written
     before, the earlier ids are returned and nothing is written. Raises Problem.
@@ -91,13 +95,17 @@ def add(
 
 
 def _make_log_items(
-    tables: Tables, space: HeldSpace, log: logs.Log, drafts: Sequence[Draft], now_ms: int
-) -> tuple[list[Item], dict[bytes, tuple[bytes, Draft]], list[bytes]]:
+    tables: NoteTables,
+    space: LocalSpace,
+    log: logs.LogRow,
+    drafts: Sequence[ValidatedNote],
+    now_ms: int,
+) -> tuple[list[Item], dict[bytes, tuple[bytes, ValidatedNote]], list[bytes]]:
     """Turn drafts into log items. Returns the items, the encoded bodies by id, and the id for each
     draft. A draft that repeats a live note gets that note's id, and no item.
     """
     items: list[Item] = []
-    bodies: dict[bytes, tuple[bytes, Draft]] = {}
+    bodies: dict[bytes, tuple[bytes, ValidatedNote]] = {}
     origins_by_key: dict[str, dict[bytes, bytes]] = {}
     ids = list[bytes]()
     duplicates = _DuplicateFinder(tables, space, log, now_ms)
@@ -131,7 +139,7 @@ def _make_log_items(
         digest = hashlib.sha256(data).digest()
         id_ = compute_id(log.id, digest)
         items.append(Add(digest, len(data), tuple(origins)[:REPLACED_MAX]))
-        bodies[id_] = (data, Draft(body, replaced_ids, citation))
+        bodies[id_] = (data, ValidatedNote(body, replaced_ids, citation))
         ids.append(id_)
         if isinstance(body, Note):
             duplicates.note(body, id_, origins)
@@ -143,7 +151,9 @@ def _make_log_items(
 class _DuplicateFinder:
     """Detects duplicates: finds the live note in this node's log that a new note would repeat."""
 
-    def __init__(self, tables: Tables, space: HeldSpace, log: logs.Log, now_ms: int) -> None:
+    def __init__(
+        self, tables: NoteTables, space: LocalSpace, log: logs.LogRow, now_ms: int
+    ) -> None:
         self._tables = tables
         self._space = space
         self._log = log
@@ -181,7 +191,7 @@ class _DuplicateFinder:
         return None if duplicate_id in self._replaced else duplicate_id
 
 
-def _complete_links(tables: Tables, space: HeldSpace, note: Note) -> Note:
+def _complete_links(tables: NoteTables, space: LocalSpace, note: Note) -> Note:
     """Replace each shortened id in the note's links with the whole id. Searches print short ids."""
     if not note.links:
         return note
@@ -189,7 +199,7 @@ def _complete_links(tables: Tables, space: HeldSpace, note: Note) -> Note:
     return replace(note, links=tuple(links))
 
 
-def _inherit_key(tables: Tables, rows: list[int]) -> str | None:
+def _inherit_key(tables: NoteTables, rows: list[int]) -> str | None:
     """The key of the notes that a correction replaces. Raises Problem if they have several."""
     select = f"SELECT DISTINCT key FROM notes WHERE row {IN_LIST} AND key IS NOT NULL"
     keys: list[str] = tables.column(select, json.dumps(rows))
@@ -199,7 +209,7 @@ def _inherit_key(tables: Tables, rows: list[int]) -> str | None:
     return keys[0] if keys else None
 
 
-def _inherit_file_thread(tables: Tables, row: int) -> str | None:
+def _inherit_file_thread(tables: NoteTables, row: int) -> str | None:
     """The thread of the note in `row` if that was imported from a file; else None.
 
     The thread stands for the file, so a correction inherits it, and is found and exported with the
@@ -210,7 +220,7 @@ def _inherit_file_thread(tables: Tables, row: int) -> str | None:
     return thread
 
 
-def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
+def forget(tables: NoteTables, space: LocalSpace, choice: NoteChoice, now_ms: int) -> Written:
     """Forget notes, and those earlier versions that this account may forget. Raises Problem."""
     rows = [finder.find_row(tables, space, prefix, _IN_ANY_STATE) for prefix in choice.ids]
     _check_editable(tables, space, rows, "forget")
@@ -226,7 +236,7 @@ def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) ->
     return _mark(tables, space, _filter_editable(tables, space, earlier), Forget, now_ms)
 
 
-def _list_history(tables: Tables, space: HeldSpace) -> list[int]:
+def _list_history(tables: NoteTables, space: LocalSpace) -> list[int]:
     """The rows of this node's replaced notes, which `forget --history` erases.
 
     One kind is kept: a note that was imported from a file and then replaced by a correction. It
@@ -245,7 +255,7 @@ def _list_history(tables: Tables, space: HeldSpace) -> list[int]:
     )
 
 
-def forget_document(tables: Tables, space: HeldSpace, document: str, now_ms: int) -> Written:
+def forget_document(tables: NoteTables, space: LocalSpace, document: str, now_ms: int) -> Written:
     """Forget all operations on a document that are here. Raises Problem."""
     select = "SELECT row, is_counted FROM notes WHERE space = ? AND document = ?"
     is_counted_by_row = dict(tables.all(select, space.number, document))
@@ -257,7 +267,7 @@ def forget_document(tables: Tables, space: HeldSpace, document: str, now_ms: int
     return _mark(tables, space, _filter_editable(tables, space, is_counted_by_row), Forget, now_ms)
 
 
-def mark_useful(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
+def mark_useful(tables: NoteTables, space: LocalSpace, choice: NoteChoice, now_ms: int) -> Written:
     """Mark the chosen notes as useful, unless this account has already. Raises Problem."""
     rows = [finder.find_row(tables, space, prefix) for prefix in choice.ids]
     rows += [row for key in choice.keys for row in finder.list_live(tables, space, key)]
@@ -271,7 +281,7 @@ def mark_useful(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: in
     return _mark(tables, space, unmarked, Useful, now_ms)._replace(ids=[id_ for _, id_, _ in notes])
 
 
-def expire(tables: Tables, space: HeldSpace, now_ms: int, by_default: bool) -> None:
+def expire(tables: NoteTables, space: LocalSpace, now_ms: int, by_default: bool) -> None:
     """Erase the expired notes. For its own notes this node also logs a `Forget`, so that new
     members do not look for their bodies."""
     expired = fold.list_expired(tables, space, now_ms, by_default=by_default)
@@ -287,7 +297,7 @@ def expire(tables: Tables, space: HeldSpace, now_ms: int, by_default: bool) -> N
         fold.apply_quotas(tables, space)
 
 
-def propose_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
+def propose_roster(tables: NoteTables, space: LocalSpace, data: bytes) -> None:
     """Store a proposed roster (list of members) before the committee records its digest, so that a
     crash in between cannot lose it.
     """
@@ -303,7 +313,7 @@ def propose_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
 
 
 def _mark(
-    tables: Tables, space: HeldSpace, rows: list[int], kind: type[Forget | Useful], now_ms: int
+    tables: NoteTables, space: LocalSpace, rows: list[int], kind: type[Forget | Useful], now_ms: int
 ) -> Written:
     with tables.change():
         select = f"SELECT id FROM notes WHERE row {IN_LIST} AND NOT is_erased"
@@ -315,7 +325,7 @@ def _mark(
         return Written(ids, log)
 
 
-def _open_writable_log(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Log:
+def _open_writable_log(tables: NoteTables, space: LocalSpace, now_ms: int) -> logs.LogRow:
     if tables.spaces.get(space.id) is not space or space.is_leaving:
         raise not_found("space", space.name, "this node has just left it")
     if space.is_left:
@@ -339,7 +349,7 @@ def _open_writable_log(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Lo
     return logs.open_own_log(tables, space, now_ms)
 
 
-def _filter_editable(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> list[int]:
+def _filter_editable(tables: NoteTables, space: LocalSpace, rows: Iterable[int]) -> list[int]:
     """Filter `rows` to the notes that this account may replace or forget: all for an editor, and
     otherwise only its own. An agent gets only those that it wrote.
     """
@@ -351,7 +361,7 @@ def _filter_editable(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> l
     return tables.column(select, json.dumps(chosen), me)
 
 
-def _check_editable(tables: Tables, space: HeldSpace, rows: list[int], verb: str) -> None:
+def _check_editable(tables: NoteTables, space: LocalSpace, rows: list[int], verb: str) -> None:
     makers.check_own(tables, space, rows, verb)
     if set(rows) != set(_filter_editable(tables, space, rows)):
         raise Problem(
@@ -362,7 +372,7 @@ def _check_editable(tables: Tables, space: HeldSpace, rows: list[int], verb: str
         )
 
 
-def _check_key(tables: Tables, space: HeldSpace, key: str, verb: str, now_ms: int) -> None:
+def _check_key(tables: NoteTables, space: LocalSpace, key: str, verb: str, now_ms: int) -> None:
     """Raise Problem if the key holds a live note of another account, which this account may not
     replace or forget because it is no editor. For an agent, each note that it did not write counts.
     """
@@ -390,7 +400,7 @@ def _check_key(tables: Tables, space: HeldSpace, key: str, verb: str, now_ms: in
         )
 
 
-def _check_quotas(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> None:
+def _check_quotas(tables: NoteTables, space: LocalSpace, written: Sequence[Item]) -> None:
     assert space.roster is not None
     notes, size = fold.count_used(tables, space, tables.key.public)
     if notes > space.roster.notes_max or size > space.roster.bytes_max:
@@ -412,7 +422,7 @@ def _check_quotas(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> 
         )
 
 
-def _describe_history_usage(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> str:
+def _describe_history_usage(tables: NoteTables, space: LocalSpace, written: Sequence[Item]) -> str:
     """A sentence to add to a quota error: it says how many of this node's notes are replaced
     versions, which use quota although listings hide them. Empty if there are none. Notes that only
     the refused write would have replaced are not counted.

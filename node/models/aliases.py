@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from msgspec.structs import replace
 
 from node.home.config_calls import Panel
-from node.models.fit import Source, filter_by_requirements, strip_requirements
+from node.models.fit import ModelCopy, filter_by_requirements, strip_requirements
 from node.models.schemas import Model, ModelSource
 from node.problem import Problem
 from protocols.models.model_list import ModelTraits
@@ -103,8 +103,8 @@ def _apply_requirements(model: Model, target: str) -> Model:
     )
 
 
-def _convert_source(source: ModelSource) -> Source:
+def _convert_source(source: ModelSource) -> ModelCopy:
     traits = ModelTraits(
         "", quantization=source.quantization or "", digest=source.digest or "", abilities=None
     )
-    return Source(source.context_length or 0, traits)
+    return ModelCopy(source.context_length or 0, traits)

@@ -1,7 +1,7 @@
 """Turns a seller's lines of JSON into a response of the OpenAI API, with usage and cost.
 
 A seller is the node that runs the model. It sends each event of a stream, or a whole answer, as one
-line. The call's meter checks the lines and counts their tokens, and its `Receipt` holds the
+line. The call's meter checks the lines and counts their tokens, and its `CallReceipt` holds the
 seller's bill.
 """
 
@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from node.calls.orders import Receipt
+from node.calls.orders import CallReceipt
 from node.models.nesting import Json, decode_object
 from node.models.usage import build_report
 from node.problem import Problem
@@ -32,13 +32,13 @@ class ResponseFormat(Protocol):
     def keep_alive(self) -> bytes:
         """Bytes that show the client that a silent stream goes on."""
 
-    def end(self, receipt: Receipt) -> bytes:
+    def end(self, receipt: CallReceipt) -> bytes:
         """The last events of a stream."""
 
     def fail(self, status: int, error: Json) -> bytes:
         """The last events of a stream that has failed. `error` has the form of the OpenAI API."""
 
-    def encode_unstreamed(self, receipt: Receipt) -> bytes:
+    def encode_unstreamed(self, receipt: CallReceipt) -> bytes:
         """The body of an answer that was not streamed."""
 
 
@@ -60,7 +60,7 @@ def decode_fields(line: bytes) -> Json:
         raise Problem("seller-failed", f"its answer is no JSON: {error}", status=502) from None
 
 
-def _add_usage(line: bytes, receipt: Receipt, **changes: Any) -> bytes:
+def _add_usage(line: bytes, receipt: CallReceipt, **changes: Any) -> bytes:
     fields = decode_fields(line)
     reported_usage = None
     with suppress(ValueError):
@@ -92,7 +92,7 @@ class PassthroughFormat:
     def keep_alive(self) -> bytes:
         return _COMMENT
 
-    def end(self, receipt: Receipt) -> bytes:
+    def end(self, receipt: CallReceipt) -> bytes:
         if self._wants_usage:
             return (
                 self._frame_withheld()
@@ -106,7 +106,7 @@ class PassthroughFormat:
     def fail(self, status: int, error: Json) -> bytes:
         return self._frame_withheld() + frame(msgspec.json.encode({"error": error}))
 
-    def encode_unstreamed(self, receipt: Receipt) -> bytes:
+    def encode_unstreamed(self, receipt: CallReceipt) -> bytes:
         return _add_usage(receipt.pieces[0], receipt)
 
     def _frame_withheld(self) -> bytes:

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from node.calls.exchanges import Paid
-from node.calls.orders import Receipt
+from node.calls.exchanges import BilledCall
+from node.calls.orders import CallReceipt
 from node.models.answers import decode_fields
 from node.problem import Problem
 
@@ -60,7 +60,7 @@ def _group(texts: list[msgspec.Raw]) -> Iterator[tuple[int, list[msgspec.Raw]]]:
     yield first, texts[first:]
 
 
-def join_vectors(parts: Sequence[tuple[int, Receipt]]) -> Receipt:
+def join_vectors(parts: Sequence[tuple[int, CallReceipt]]) -> CallReceipt:
     """Join the answers to the batches of `split_texts` into one receipt. Raises Problem."""
     vectors: list[_Vector] = []
     try:
@@ -73,6 +73,6 @@ def join_vectors(parts: Sequence[tuple[int, Receipt]]) -> Receipt:
         raise Problem("seller-failed", detail, status=502) from None
     bills = [receipt.paid for _, receipt in parts]
     _, last = parts[-1]
-    paid = Paid(sum(bill.price for bill in bills), sum(bill.inputs for bill in bills), 0)
+    paid = BilledCall(sum(bill.price for bill in bills), sum(bill.inputs for bill in bills), 0)
     fields = decode_fields(last.pieces[0])
-    return Receipt(last.seller, paid, [msgspec.json.encode(fields | {"data": vectors})])
+    return CallReceipt(last.seller, paid, [msgspec.json.encode(fields | {"data": vectors})])

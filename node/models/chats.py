@@ -12,7 +12,7 @@ from node.models.nesting import Json
 from node.problem import Problem
 
 
-class Translation(NamedTuple):
+class ChatTranslation(NamedTuple):
     """A request translated into a chat's JSON, with the names of the dropped fields and tools."""
 
     body: bytes

@@ -8,16 +8,16 @@ from functools import partial
 from itertools import takewhile
 
 from node.machine.beat import read_trio_ms
-from node.models.fit import Source, grade_sources
+from node.models.fit import ModelCopy, grade_sources
 from node.models.judging.steering import Steering
 from node.models.upstream import SoldModel
 from protocols.calls import routing
 from protocols.calls.messages import WATCH_MS
 from protocols.calls.metering import TokenMeter
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.models.model_routing import (
-    Candidate,
-    Demand,
+    ModelDemand,
+    ServerCandidate,
     choose_server,
     list_unpaused,
     read_load,
@@ -28,7 +28,7 @@ class OwnServerChosen(Exception):
     """Raised to end the search for a seller, because the owner's own server takes the request."""
 
 
-class Choice:
+class ServerChoice:
     """Picks the server for one request.
 
     `own` is the owner's model while it may still take the request. `is_asking` says whether new
@@ -37,7 +37,7 @@ class Choice:
     def __init__(
         self,
         meter: TokenMeter,
-        sources: Mapping[bytes, Source],
+        sources: Mapping[bytes, ModelCopy],
         me: bytes,
         own: SoldModel | None,
         is_asking: Callable[[], bool],
@@ -60,11 +60,11 @@ class Choice:
         self._output_tokens_max = meter.outputs_max
         self._needs_slot = meter.path != "tokenize"
         self._began_ms = read_trio_ms()
-        self._queue: list[Choice] = []
+        self._queue: list[ServerChoice] = []
         self._awaited_seller: bytes | None = None
 
     @contextmanager
-    def join_queue(self, queue: list[Choice]) -> Iterator[None]:
+    def join_queue(self, queue: list[ServerChoice]) -> Iterator[None]:
         """During the block, let the older requests in `queue` go first."""
         self._queue = queue
         queue.append(self)
@@ -83,8 +83,11 @@ class Choice:
         )
 
     def choose(
-        self, priced: Sequence[tuple[SellerRecord, int]], now_ms: int, previous_seller: bytes | None
-    ) -> SellerRecord | None:
+        self,
+        priced: Sequence[tuple[CallExperience, int]],
+        now_ms: int,
+        previous_seller: bytes | None,
+    ) -> CallExperience | None:
         """Return the seller to call now, or None to keep waiting. Raises OwnServerChosen."""
         self._awaited_seller = None
         if not self._needs_slot:
@@ -94,7 +97,7 @@ class Choice:
         is_stale = any(now_ms >= record.quoted_ms + WATCH_MS for record, _ in priced)
         if is_stale and len(self._grades) > 1 and self._are_quotes_pending():
             return None
-        candidates = [Candidate(record, read_load(record), price) for record, price in priced]
+        candidates = [ServerCandidate(record, read_load(record), price) for record, price in priced]
         if (own := self._describe_own()) is not None:
             candidates.append(own)
         candidates = list_unpaused(candidates, now_ms)
@@ -105,7 +108,7 @@ class Choice:
             if self._grades[candidate.record.seller] == best_grade
         ]
         waited_ms = now_ms - self._began_ms
-        demand = Demand(
+        demand = ModelDemand(
             self._input_tokens, self._output_tokens_max, waited_ms, previous_seller, self.yields
         )
         in_turn = sorted(self._queue, key=lambda choice: choice.yields)
@@ -127,9 +130,9 @@ class Choice:
             raise OwnServerChosen
         return record
 
-    def _describe_own(self) -> Candidate | None:
+    def _describe_own(self) -> ServerCandidate | None:
         if self.own is None:
             return None
         calls = self.own.slots.count_calls(self._me)
-        record = SellerRecord(self._me, window=calls + 1, under_way=calls)
-        return Candidate(record, self.own.describe_load(self._me), None)
+        record = CallExperience(self._me, window=calls + 1, under_way=calls)
+        return ServerCandidate(record, self.own.describe_load(self._me), None)

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.nesting import Json, decode_object
 
 Post = Callable[[str, Json], Awaitable[tuple[int, bytes]]]

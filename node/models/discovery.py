@@ -46,7 +46,7 @@ class _List(msgspec.Struct, frozen=True):
     data: list[Any] | None
 
 
-class Inventory(NamedTuple):
+class ModelInventory(NamedTuple):
     """A server's models to offer, the reasons why others are left out, and the number of calls that
     it can run at once. `loaded_max` is as in `ModelOfferRequest`."""
 
@@ -56,7 +56,7 @@ class Inventory(NamedTuple):
     loaded_max: int = 0
 
 
-def make_offer(table: ModelServer, key: str, inventory: Inventory) -> ModelOfferRequest:
+def make_offer(table: ModelServer, key: str, inventory: ModelInventory) -> ModelOfferRequest:
     """Build the offer of a server's models, with the prices and limits of its settings `table`."""
     prices = (table.price_in, table.price_out)
     concurrency = table.jobs or inventory.jobs
@@ -104,7 +104,7 @@ class Discovery:
     def close(self) -> None:
         self._client.close()
 
-    def fetch_inventory(self, *, is_strict: bool = False) -> Inventory:
+    def fetch_inventory(self, *, is_strict: bool = False) -> ModelInventory:
         """Fetch the server's current models. A model that is missing or cannot be named is left
         out, and the others are still offered. With `is_strict`, a chosen model that the server
         lacks raises Problem instead, as it may be a typo.
@@ -138,7 +138,7 @@ class Discovery:
         concurrency = min(_read_number(properties, "total_slots") or default_concurrency, JOBS_MAX)
         instances_max = _read_number(properties, "max_instances")
         loaded_max = instances_max if instances_max < len(listed) else 0
-        return Inventory(tuple(models), tuple(left_out), concurrency, loaded_max)
+        return ModelInventory(tuple(models), tuple(left_out), concurrency, loaded_max)
 
     def _fetch_properties(self) -> Any:
         """llama.cpp's settings. The last ones hold while it is too busy to respond."""

@@ -27,7 +27,7 @@ _ANSWER_TOKENS = 1_024
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class ModelCopy:
     """One node's copy of a model. A `context` of 0 is unknown; earlier releases have no traits."""
 
     context: int
@@ -42,7 +42,7 @@ def has_low_priority(requested: str) -> bool:
     return "priority=low" in requested.partition("?")[2].lower().split("&")
 
 
-def list_fitting(meter: TokenMeter, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
+def list_fitting(meter: TokenMeter, sources: Mapping[bytes, ModelCopy]) -> dict[bytes, ModelCopy]:
     """The sources that may get the request. Raises Problem if it rules them all out."""
     eligible = filter_by_requirements(meter.request.model, sources)
     tokens = estimate_prompt(meter)
@@ -56,7 +56,9 @@ def list_fitting(meter: TokenMeter, sources: Mapping[bytes, Source]) -> dict[byt
     return fitting
 
 
-def filter_by_requirements(requested: str, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
+def filter_by_requirements(
+    requested: str, sources: Mapping[bytes, ModelCopy]
+) -> dict[bytes, ModelCopy]:
     """The sources that meet the requirements after a model's name. Raises Problem."""
     name, _, query = requested.partition("?")
     remaining = dict(sources)
@@ -80,7 +82,7 @@ def filter_by_requirements(requested: str, sources: Mapping[bytes, Source]) -> d
 
 
 def grade_sources(
-    meter: TokenMeter, sources: Mapping[bytes, Source]
+    meter: TokenMeter, sources: Mapping[bytes, ModelCopy]
 ) -> dict[bytes, tuple[int, int]]:
     """Grade each source by the abilities, then the tokens of context, that it lacks; 0 is best."""
     if len(sources) < 2:
@@ -98,7 +100,7 @@ def grade_sources(
     return grades
 
 
-def _meets(source: Source, requirement: re.Match[str]) -> bool:
+def _meets(source: ModelCopy, requirement: re.Match[str]) -> bool:
     if requirement["priority"]:
         return True
     if requirement["context"]:

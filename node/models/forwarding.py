@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.attachments import list_unreadable, screen_chat
 from node.models.nesting import Json, decode_object
 from node.models.schemas import ServedModel

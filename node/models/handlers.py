@@ -31,7 +31,7 @@ from node.models.response_requests import translate_request
 from node.models.server_errors import ServerRejection
 from node.models.service import ModelService, explain_invalid
 from node.models.shelf import Shelf
-from node.models.streams import Stream
+from node.models.streams import ResponseStream
 from node.problem import Problem
 from node.routes.route import EVENTS
 from protocols.calls.metering import Path, TokenMeter, decode_request
@@ -183,7 +183,7 @@ class ModelHandlers(Handlers):
     async def _stream(
         self, meter: TokenMeter, response_format: ResponseFormat, outlet: ResponseWriter
     ) -> None:
-        stream = Stream(outlet, response_format)
+        stream = ResponseStream(outlet, response_format)
         problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(stream.keep_alive)

@@ -7,11 +7,11 @@ move to another seller after its response has begun.
 import msgspec
 
 from identity.errors import InvalidBytes
-from node.calls.orders import Receipt
+from node.calls.orders import CallReceipt
 from node.models.answers import frame_named
 from node.models.errors import wrap_for_anthropic
 from node.models.nesting import Json, decode_object
-from node.models.parts import Part, Parts, Step, make_id
+from node.models.parts import AnswerPart, Parts, Step, make_id
 from node.models.usage import build_report, pick_econode_fields, read_cached
 from node.problem import Problem
 from protocols.calls.metering import read_message_line
@@ -67,7 +67,7 @@ class MessageEvents:
     def keep_alive(self) -> bytes:
         return self._frame([]) + frame_named({"type": "ping"})
 
-    def end(self, receipt: Receipt) -> bytes:
+    def end(self, receipt: CallReceipt) -> bytes:
         last = {
             "type": "message_delta",
             "delta": self._make_stop_fields(),
@@ -79,7 +79,7 @@ class MessageEvents:
     def fail(self, status: int, error: Json) -> bytes:
         return frame_named(wrap_for_anthropic(status, error))
 
-    def encode_unstreamed(self, receipt: Receipt) -> bytes:
+    def encode_unstreamed(self, receipt: CallReceipt) -> bytes:
         if receipt.pieces and is_anthropic_line(receipt.pieces[0]):
             message = {"stop_sequence": None} | _decode(receipt.pieces[0])
             return msgspec.json.encode(message | {"usage": _make_usage(receipt)})
@@ -130,7 +130,7 @@ def _decode(line: bytes) -> Json:
         raise Problem("seller-failed", f"its answer is no JSON: {error}", status=502) from None
 
 
-def _make_block(part: Part, *, is_whole: bool) -> Json:
+def _make_block(part: AnswerPart, *, is_whole: bool) -> Json:
     text = part.text if is_whole else ""
     if part.kind == "text":
         return {"type": "text", "text": text}
@@ -140,7 +140,7 @@ def _make_block(part: Part, *, is_whole: bool) -> Json:
     return {"type": "tool_use", "id": part.call_id, "name": part.name, "input": arguments or {}}
 
 
-def _make_usage(receipt: Receipt) -> Json:
+def _make_usage(receipt: CallReceipt) -> Json:
     """The `usage` object. In this API, `input_tokens` excludes cached tokens."""
     usage = build_report(receipt)["usage"]
     cached = read_cached(usage)

@@ -5,7 +5,7 @@ import httpx
 import msgspec
 import trio
 
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.attachments import list_unreadable
 from node.models.dialects import Post
 from node.models.forwarding import make_request

@@ -5,16 +5,16 @@ from functools import cached_property
 import msgspec
 
 from identity.errors import InvalidBytes
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.joining import MessageJoiner
 from node.models.nesting import Json, decode_object
-from node.models.reading import Reader
+from node.models.reading import ResponseReader
 from node.models.server_errors import explain_error
 from protocols.calls.message_lines import MessageLine
 from protocols.calls.metering import measure_message_line, read_message_line
 
 
-class MessageReader(Reader):
+class MessageReader(ResponseReader):
     """Forwards the server's events to the buyer, and changes only the model's name in them."""
 
     @cached_property

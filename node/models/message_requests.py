@@ -8,7 +8,7 @@ import msgspec
 from node.models.attachments import replace_unreadable, require_readable
 from node.models.chats import (
     Chat,
-    Translation,
+    ChatTranslation,
     convert,
     encode_chat,
     explain_unsupported_type,
@@ -99,7 +99,7 @@ class _Request(msgspec.Struct, frozen=True):
     output_format: _Format | None = None
 
 
-def translate_message(fields: Json, unreadable: Collection[str] = ()) -> Translation:
+def translate_message(fields: Json, unreadable: Collection[str] = ()) -> ChatTranslation:
     """Translate a Messages request. Fields unknown to that API pass unchanged. Raises Problem.
 
     `unreadable` are the types of a chat's parts that the model cannot take. In a tool's result a
@@ -125,7 +125,7 @@ def translate_message(fields: Json, unreadable: Collection[str] = ()) -> Transla
         chat["response_format"] = {"type": "json_schema", "json_schema": schema}
     if output.effort:  # Ollama rejects an effort for a model that does not reason
         dropped.append("output_config.effort")
-    return Translation(encode_chat(chat), dropped)
+    return ChatTranslation(encode_chat(chat), dropped)
 
 
 def simplify_system(fields: Json) -> str | list[Json] | None:

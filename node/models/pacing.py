@@ -2,21 +2,21 @@
 
 from dataclasses import dataclass
 
+from node.calls.products import CallFailed
 from node.calls.sold_ceiling import SoldCeiling
-from node.calls.wares import CallFailed
-from node.models.usage import Usage
+from node.models.usage import TokenCounter
 from protocols.calls.limits import SHORTFALL_TOKENS_MAX, count_tokens_ahead
 from protocols.calls.metering import OUTPUT_TOKENS_USUAL, TokenMeter
 from protocols.calls.rates import Rates
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class AnswerPricer:
     """Prices one answer by its `usage` so far. `per_cached` is the rate of cached input."""
 
     ceiling: SoldCeiling
     meter: TokenMeter
-    usage: Usage
+    usage: TokenCounter
     rates: Rates
     per_cached: int
 

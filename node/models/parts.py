@@ -21,7 +21,7 @@ Kind = Literal["reasoning", "text", "call"]
 
 
 @dataclass(slots=True, eq=False)
-class Part:
+class AnswerPart:
     """One part of an answer. For a tool call, `pieces` are the fragments of its arguments."""
 
     kind: Kind
@@ -43,7 +43,7 @@ class Part:
             return None
 
 
-Step = tuple[Literal["open", "add", "close"], Part, str]
+Step = tuple[Literal["open", "add", "close"], AnswerPart, str]
 """One step of streaming a part: the action, the part, and the text to add."""
 
 
@@ -52,10 +52,10 @@ class Parts:
     sequence that ended it, if the server names one."""
 
     def __init__(self) -> None:
-        self.all: list[Part] = []
+        self.all: list[AnswerPart] = []
         self.finish_reason = ""
         self.stop = ""
-        self._calls: dict[int, Part] = {}
+        self._calls: dict[int, AnswerPart] = {}
         self._current = self._pieces_sent = 0
         self._is_open = False
 
@@ -104,14 +104,14 @@ class Parts:
         if call.function.arguments:
             part.pieces.append(call.function.arguments)
 
-    def _begin(self, kind: Kind) -> Part:
+    def _begin(self, kind: Kind) -> AnswerPart:
         if len(self.all) >= PARTS_MAX:
             detail = f"expected at most {PARTS_MAX} parts in the seller's answer, got more"
             raise Problem("seller-failed", detail, status=502)
         if self.all:
             last = self.all[-1]
             last.is_complete = last.kind != "call" or last.parse_arguments() is not None
-        self.all.append(Part(kind, len(self.all)))
+        self.all.append(AnswerPart(kind, len(self.all)))
         return self.all[-1]
 
     def _advance(self) -> list[Step]:

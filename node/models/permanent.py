@@ -16,7 +16,7 @@ from node.machine.beat import await_beat
 from node.models.discovery import (
     LIST_SECONDS,
     Discovery,
-    Inventory,
+    ModelInventory,
     complete_url,
     make_offer,
 )
@@ -109,7 +109,7 @@ class PermanentOffers:
                         await await_beat(_RENEW_SECONDS)
                         self._warnings[entry] = self._renew(entry, poller.inventory)
 
-    def _renew(self, entry: _Entry, inventory: Inventory) -> tuple[str, ...]:
+    def _renew(self, entry: _Entry, inventory: ModelInventory) -> tuple[str, ...]:
         """Renew the offer of a server's models. Returns the reasons why any of them is not
         offered."""
         offer = make_offer(*entry, inventory)
@@ -125,7 +125,7 @@ class _ModelPoller:
 
     def __init__(self, discovery: Discovery) -> None:
         self._discovery = discovery
-        self.inventory = Inventory((), (), 1)
+        self.inventory = ModelInventory((), (), 1)
 
     async def run(self) -> None:
         while True:
@@ -133,7 +133,7 @@ class _ModelPoller:
                 fetch = self._discovery.fetch_inventory
                 self.inventory = await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)
             except Problem as problem:
-                self.inventory = Inventory((), (_explain(problem),), self.inventory.jobs)
+                self.inventory = ModelInventory((), (_explain(problem),), self.inventory.jobs)
             await await_beat(LIST_SECONDS if self.inventory.models else _RENEW_SECONDS)
 
 

@@ -15,9 +15,9 @@ from operator import eq
 import msgspec
 import trio
 
-from node.calls.wares import Work
+from node.calls.products import CallWork
 from node.models.nesting import Json
-from node.models.usage import Usage
+from node.models.usage import TokenCounter
 from protocols.calls.metering import BYTES_PER_TOKEN, Path, TokenMeter
 
 CACHING_ENGINES = ("ollama", "vllm", "sglang")
@@ -63,7 +63,9 @@ class RecentPrompts:
         self._does_server_report = False
 
     @contextmanager
-    def track(self, work: Work, request: Json, usage: Usage, slots: int) -> Iterator[None]:
+    def track(
+        self, work: CallWork, request: Json, usage: TokenCounter, slots: int
+    ) -> Iterator[None]:
         """Set `usage.repeated`, and remember the prompt if the block gets any output for it.
 
         A server caches one prompt in each of its `slots`, so a buyer is credited with no more.

@@ -1,9 +1,9 @@
 """Reads a model server's response, passes it to the buyer as lines of JSON, and counts its tokens
 as the server does.
 
-This runs on the seller's node. `Work` is the call being sold, and its meter holds the most tokens
-that the buyer pays for. A stream that exceeds them, or its last ceiling, is cut off. If the buyer
-wants a whole answer but the server was asked for a stream, `Joiner` puts the events together.
+This runs on the seller's node. `CallWork` is the call being sold, and its meter holds the most
+tokens that the buyer pays for. A stream that exceeds them, or its last ceiling, is cut off. If the
+buyer wants a whole answer but the server was asked for a stream, `Joiner` puts the events together.
 """
 
 import base64
@@ -17,12 +17,12 @@ import msgspec
 import trio
 
 from identity.errors import InvalidBytes
-from node.calls.wares import CallFailed, Work
+from node.calls.products import CallFailed, CallWork
 from node.models.joining import Joiner, MessageJoiner
 from node.models.nesting import Json, decode_object
-from node.models.pacing import Pace
+from node.models.pacing import AnswerPricer
 from node.models.server_errors import ERROR_BYTES_MAX, explain_error
-from node.models.usage import Usage
+from node.models.usage import TokenCounter
 from protocols.calls.metering import (
     BODY_BYTES_MAX,
     BYTES_PER_TOKEN,
@@ -37,18 +37,18 @@ _NO_CHOICES = (b"[]", b"null")
 _SPARE_EVENTS = 64
 
 
-class Reader:
+class ResponseReader:
     """Reads the response to `request`, and keeps `usage` up to date. `name` is the model's name in
     the network. `secrets` maps texts that the buyer must not see to their replacements."""
 
     def __init__(
         self,
-        work: Work,
+        work: CallWork,
         request: Json,
-        usage: Usage,
+        usage: TokenCounter,
         name: str,
         secrets: Mapping[str, str],
-        pace: Pace | None = None,
+        pace: AnswerPricer | None = None,
     ) -> None:
         assert isinstance(work.meter, TokenMeter)
         self._work = work

@@ -5,12 +5,12 @@ from typing import Any
 
 import msgspec
 
-from node.calls.orders import Receipt
+from node.calls.orders import CallReceipt
 from node.machine.clock import read_clock_ms
 from node.models.answers import frame_named
 from node.models.nesting import Json
-from node.models.parts import Part, Parts, Step, make_id
-from node.models.response_tools import Tools
+from node.models.parts import AnswerPart, Parts, Step, make_id
+from node.models.response_tools import RequestTools
 from node.models.server_errors import is_overflow
 from node.models.usage import (
     build_report,
@@ -42,7 +42,7 @@ class ResponseEvents:
     """
 
     def __init__(
-        self, request: Json, tools: Tools, store_items: Callable[[list[Json]], None]
+        self, request: Json, tools: RequestTools, store_items: Callable[[list[Json]], None]
     ) -> None:
         self._common_fields: Json = {
             key: request.get(key, default) for key, default in _ECHOED.items()
@@ -75,7 +75,7 @@ class ResponseEvents:
         )
         return self._flush()
 
-    def end(self, receipt: Receipt) -> bytes:
+    def end(self, receipt: CallReceipt) -> bytes:
         """Return the stream's last events.
 
         Codex (OpenAI's coding agent) repeats its request after `response.incomplete`, and pays each
@@ -123,11 +123,11 @@ class ResponseEvents:
         self._store_items(self._items)
         return events
 
-    def encode_unstreamed(self, receipt: Receipt) -> bytes:
+    def encode_unstreamed(self, receipt: CallReceipt) -> bytes:
         self.convert_lines(receipt.pieces)
         return msgspec.json.encode(self._finish(receipt))
 
-    def _finish(self, receipt: Receipt) -> Json:
+    def _finish(self, receipt: CallReceipt) -> Json:
         self._apply(self._parts.end())
         self._store_items(self._items)
         incomplete_reason = _INCOMPLETE_REASONS.get(self._parts.finish_reason)
@@ -155,7 +155,7 @@ class ResponseEvents:
             elif (kind := self._items[-1]["type"]) != "custom_tool_call":  # its input is still JSON
                 self._emit(f"{_STEMS[kind]}.delta", **self._locate(part), delta=text)
 
-    def _open(self, part: Part) -> None:
+    def _open(self, part: AnswerPart) -> None:
         item: Json
         if part.kind == "text":
             item = {"id": make_id("msg"), "type": "message", "role": "assistant", "content": []}
@@ -176,7 +176,7 @@ class ResponseEvents:
         if part.kind != "call":
             self._emit("content_part.added", **self._locate(part), part=_make_content(part, ""))
 
-    def _close(self, part: Part) -> None:
+    def _close(self, part: AnswerPart) -> None:
         item = self._items[-1]
         location = self._locate(part)
         text = part.text
@@ -197,7 +197,7 @@ class ResponseEvents:
         item["status"] = "incomplete" if is_cut else "completed"
         self._emit("output_item.done", output_index=part.index, item=item)
 
-    def _locate(self, part: Part) -> Json:
+    def _locate(self, part: AnswerPart) -> Json:
         location = {"item_id": self._items[-1]["id"], "output_index": part.index}
         return location if part.kind == "call" else location | {"content_index": 0}
 
@@ -214,7 +214,7 @@ class ResponseEvents:
         return b"".join(events)
 
 
-def _make_content(part: Part, text: str) -> Json:
+def _make_content(part: AnswerPart, text: str) -> Json:
     if part.kind == "reasoning":
         return {"type": "reasoning_text", "text": text}
     return {"type": "output_text", "text": text, "annotations": [], "logprobs": []}

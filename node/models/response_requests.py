@@ -6,7 +6,7 @@ import msgspec
 
 from node.models.chats import (
     Chat,
-    Translation,
+    ChatTranslation,
     convert,
     encode_chat,
     explain_unsupported_type,
@@ -14,7 +14,7 @@ from node.models.chats import (
     make_text,
 )
 from node.models.nesting import Json
-from node.models.response_tools import Tools
+from node.models.response_tools import RequestTools
 from node.problem import Problem
 
 FindItem = Callable[[str], Json | None]
@@ -61,14 +61,14 @@ class _Request(msgspec.Struct, frozen=True):
     tool_choice: str | Json | None = None
 
 
-def translate_request(fields: Json, find_item: FindItem) -> tuple[Translation, Tools]:
+def translate_request(fields: Json, find_item: FindItem) -> tuple[ChatTranslation, RequestTools]:
     """Translate a Responses request. Fields unknown to that API pass unchanged. Raises Problem."""
     for key in _NEEDS_STORAGE:
         if fields.get(key):
             remedy = "send the whole conversation as `input`"
             raise Problem("invalid-request", "no responses are stored", where=key, remedy=remedy)
     request = convert(fields, _Request)
-    tools = Tools(request.tools or [])
+    tools = RequestTools(request.tools or [])
     handled_keys = {*_NEEDS_STORAGE, *_TRANSLATED, *_IGNORED}
     chat = {key: value for key, value in fields.items() if key not in handled_keys}
     chat["messages"], skipped = _make_messages(request, tools, find_item)
@@ -80,7 +80,7 @@ def translate_request(fields: Json, find_item: FindItem) -> tuple[Translation, T
             "response_format": _make_format(request.text.format),
             "verbosity": request.text.verbosity,
         }
-    return Translation(encode_chat(chat), [*tools.skipped, *skipped]), tools
+    return ChatTranslation(encode_chat(chat), [*tools.skipped, *skipped]), tools
 
 
 def _make_format(text_format: Json | None) -> Json | None:
@@ -93,7 +93,7 @@ def _make_format(text_format: Json | None) -> Json | None:
 
 
 def _make_messages(
-    request: _Request, tools: Tools, find_item: FindItem
+    request: _Request, tools: RequestTools, find_item: FindItem
 ) -> tuple[list[Json], list[str]]:
     """The chat messages, and the types of the skipped items, which come from OpenAI's own tools."""
     items = [{"content": request.input}] if isinstance(request.input, str) else request.input

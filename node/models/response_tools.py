@@ -36,7 +36,7 @@ class _Tool(msgspec.Struct, frozen=True):
     tools: list[Json] = []
 
 
-class Origin(NamedTuple):
+class DeclaredTool(NamedTuple):
     """A tool as the client has declared it."""
 
     namespace: str | None
@@ -44,7 +44,7 @@ class Origin(NamedTuple):
     is_custom: bool = False
 
 
-class Tools:
+class RequestTools:
     """The tools of one request, converted to `functions`. `skipped` names the tools that are left
     out because only OpenAI can run them, such as its web search. Raises Problem.
     """
@@ -54,7 +54,7 @@ class Tools:
         flattened = self._flatten(declared, None)
         name_counts = Counter(origin.name for origin, _, _ in flattened)
         self.functions: list[Json] = []
-        self._origins: dict[str, Origin] = {}
+        self._origins: dict[str, DeclaredTool] = {}
         self._names: dict[tuple[str | None, str], str] = {}
         for origin, tool, description in flattened:
             needs_prefix = origin.namespace is not None and name_counts[origin.name] > 1
@@ -70,7 +70,7 @@ class Tools:
 
     def _flatten(
         self, declared: list[Json], namespace: str | None
-    ) -> list[tuple[Origin, _Tool, str]]:
+    ) -> list[tuple[DeclaredTool, _Tool, str]]:
         flattened = []
         for entry in declared:
             kind = entry.get("type")
@@ -79,7 +79,7 @@ class Tools:
                 flattened += self._flatten(group.tools, group.name)
             elif kind in _RUN_BY_CLIENT:
                 tool = convert(entry, _Tool, "tools")
-                origin = Origin(namespace, tool.name, kind == "custom")
+                origin = DeclaredTool(namespace, tool.name, kind == "custom")
                 flattened.append((origin, tool, _describe(tool, namespace)))
             else:
                 self.skipped.append(f"tools.{kind}")
@@ -89,9 +89,9 @@ class Tools:
         """The name of the function that stands for a tool."""
         return self._names.get((namespace, name), name)
 
-    def get_origin(self, name: str) -> Origin:
+    def get_origin(self, name: str) -> DeclaredTool:
         """The tool that a function stands for."""
-        return self._origins.get(name, Origin(None, name))
+        return self._origins.get(name, DeclaredTool(None, name))
 
     def convert_choice(self, choice: str | Json | None) -> tuple[list[Json], Any]:
         """Convert the request's `tool_choice`. Returns the `tools` and the `tool_choice` for the

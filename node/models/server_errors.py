@@ -15,7 +15,7 @@ from econode.agents.calling import REJECTING_STATUSES
 from node.calls.exchanges import Unpaid
 from node.calls.market import replace_unprintable
 from node.calls.orders import explain_rejection
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.problem import Problem
 from protocols.calls.messages import DETAIL_CHARS_MAX
 

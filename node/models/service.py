@@ -1,8 +1,8 @@
 """Calls models for the routes of OpenAI's and Anthropic's API.
 
-A request goes to this node's own model server or, as `Choice` decides, to a seller,
+A request goes to this node's own model server or, as `ServerChoice` decides, to a seller,
 through the feature `calls`. The `Shelf` lists the own and the sellers' models. A `TokenMeter` holds
-one request and counts its tokens; a `Receipt` holds the answer and the bill.
+one request and counts its tokens; a `CallReceipt` holds the answer and the bill.
 """
 
 import hashlib
@@ -19,10 +19,10 @@ from econode.schemas.peers import UNLISTED
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.calls.buyer import Buyer
-from node.calls.exchanges import Paid, Unpaid
+from node.calls.exchanges import BilledCall, Unpaid
 from node.calls.market import ABOVE_POSTED
-from node.calls.orders import Deliver, Order, Receipt
-from node.calls.wares import CallFailed, Work
+from node.calls.orders import CallOrder, CallReceipt, Deliver
+from node.calls.products import CallFailed, CallWork
 from node.grants.purse import ASKER
 from node.grants.words import explain_limit
 from node.home.config_calls import Panel
@@ -31,22 +31,22 @@ from node.models import schemas
 from node.models.aliases import add_aliases, find_model, find_panel, resolve_alias
 from node.models.answers import decode_fields
 from node.models.batches import ANSWER_BYTES_MAX, join_vectors, split_texts
-from node.models.choice import Choice, OwnServerChosen
+from node.models.choice import OwnServerChosen, ServerChoice
 from node.models.fit import (
-    Source,
+    ModelCopy,
     has_low_priority,
     list_fitting,
     strip_requirements,
 )
 from node.models.judging.reviewer import Reviewer
 from node.models.judging.steering import Steering
-from node.models.judging.watch import Watch, Withdrawal
+from node.models.judging.watch import AnswerWatch, Withdrawal
 from node.models.message_requests import translate_message
-from node.models.panels.members import Members
-from node.models.panels.sitting import Sitting, make_receipt, read_request
+from node.models.panels.members import PanelMembers
+from node.models.panels.session import PanelSession, make_receipt, read_request
 from node.models.panels.weights import Weights
 from node.models.server_errors import read_rejection
-from node.models.shelf import Listing, Shelf
+from node.models.shelf import ModelListing, Shelf
 from node.models.upstream import SoldModel
 from node.models.usage import read_count
 from node.place import NodeContext
@@ -94,7 +94,7 @@ class ModelService:
         self._shelf = node.services[Shelf]
         self._reviewer = node.services[Reviewer]
         self._weights = node.services[Weights]
-        self._queue: list[Choice] = []
+        self._queue: list[ServerChoice] = []
 
     def list_models(self) -> tuple[schemas.Model, ...]:
         return add_aliases(self._node.config.api.model_aliases, self._list_offered())
@@ -112,7 +112,7 @@ class ModelService:
         names = sorted({*others, *self._shelf.own})
         return tuple(self._describe(name, others.get(name, [])) for name in names)
 
-    def _describe(self, name: str, listings: list[Listing]) -> schemas.Model:
+    def _describe(self, name: str, listings: list[ModelListing]) -> schemas.Model:
         sources = self._list_sources(name)
         if (own := self._shelf.own.get(name)) is not None:
             prices = (0, 0, 0)
@@ -200,14 +200,14 @@ class ModelService:
                 return candidate
         raise self.explain_absence(tagged if self._shelf.was_offered_recently(tagged) else name)
 
-    async def answer(self, meter: TokenMeter) -> Receipt:
+    async def answer(self, meter: TokenMeter) -> CallReceipt:
         """Get the answer to a request that is not streamed. Large embedding requests are split."""
         is_split = meter.path == "embeddings" and not isinstance(meter, PanelMeter)
         batches = split_texts(meter.body) if is_split else []
         if len(batches) < 2:
             return await self.call(meter, None)
         self._check_budget(meter)
-        receipts = list[tuple[int, Receipt]]()
+        receipts = list[tuple[int, CallReceipt]]()
         size = 0
         for first_index, body in batches:
             receipt = await self.call(TokenMeter(join_request(meter.path, body)), None)
@@ -247,7 +247,7 @@ class ModelService:
 
     async def call(
         self, meter: TokenMeter, deliver: Deliver | None, withdrawal: Withdrawal | None = None
-    ) -> Receipt:
+    ) -> CallReceipt:
         """Have a request answered, by this node's own server, a seller or a panel."""
         if isinstance(meter, PanelMeter):
             return await self._ask_panel(meter, deliver)
@@ -281,8 +281,8 @@ class ModelService:
         return receipt
 
     async def _ask_copy(
-        self, sources: Mapping[bytes, Source], seller: bytes, meter: TokenMeter
-    ) -> Receipt:
+        self, sources: Mapping[bytes, ModelCopy], seller: bytes, meter: TokenMeter
+    ) -> CallReceipt:
         """Have one server answer a part of a check, which earns it no reputation."""
         choice = self._choose(meter, {seller: sources[seller]}, True, None)
         if choice.own is not None:
@@ -292,8 +292,8 @@ class ModelService:
         with choice.join_queue(self._queue):
             return await self._buyer.call(order)
 
-    async def _ask_panel(self, meter: PanelMeter, deliver: Deliver | None) -> Receipt:
-        async def ask(body: bytes, deliver: Deliver, withdrawal: Withdrawal) -> Receipt:
+    async def _ask_panel(self, meter: PanelMeter, deliver: Deliver | None) -> CallReceipt:
+        async def ask(body: bytes, deliver: Deliver, withdrawal: Withdrawal) -> CallReceipt:
             try:
                 member = TokenMeter(join_request("chat/completions", body))
             except InvalidBytes as error:
@@ -303,9 +303,9 @@ class ModelService:
 
         name, _, requirements = meter.request.model.partition("?")
         request = read_request(name, _translate_to_chat(meter))
-        members = Members(ask, requirements, self._compute_silence_timeout(meter))
+        members = PanelMembers(ask, requirements, self._compute_silence_timeout(meter))
         weights = await self._weights.find(meter.panel, members)
-        chosen = await Sitting(meter.panel, request, members, weights).decide()
+        chosen = await PanelSession(meter.panel, request, members, weights).decide()
         by_model = dict(zip(meter.panel.models, weights, strict=True))
         receipt = make_receipt(meter, chosen, members.replies, by_model)
         if deliver is not None:
@@ -315,17 +315,23 @@ class ModelService:
     def _choose(
         self,
         meter: TokenMeter,
-        sources: Mapping[bytes, Source],
+        sources: Mapping[bytes, ModelCopy],
         yields: bool,
         steering: Steering | None,
-    ) -> Choice:
+    ) -> ServerChoice:
         name, me = meter.request.model, self._node.key.public
         is_asking = partial(self._is_choosing_seller, name)
-        return Choice(meter, sources, me, self._shelf.own.get(name), is_asking, steering, yields)
+        return ServerChoice(
+            meter, sources, me, self._shelf.own.get(name), is_asking, steering, yields
+        )
 
     async def _route(
-        self, meter: TokenMeter, deliver: Deliver | None, choice: Choice, watch: Watch | None
-    ) -> Receipt:
+        self,
+        meter: TokenMeter,
+        deliver: Deliver | None,
+        choice: ServerChoice,
+        watch: AnswerWatch | None,
+    ) -> CallReceipt:
         has_delivered = False
 
         async def forward(lines: list[bytes]) -> None:
@@ -346,8 +352,12 @@ class ModelService:
         return await self._call_own_first(meter, deliver, choice, watch)
 
     async def _call_own_first(
-        self, meter: TokenMeter, deliver: Deliver | None, choice: Choice, watch: Watch | None
-    ) -> Receipt:
+        self,
+        meter: TokenMeter,
+        deliver: Deliver | None,
+        choice: ServerChoice,
+        watch: AnswerWatch | None,
+    ) -> CallReceipt:
         """Ask the own server, and the sellers if it fails before its first output."""
         assert choice.own is not None
         silence_s = self._compute_silence_timeout(meter) if choice.sellers else math.inf
@@ -368,25 +378,27 @@ class ModelService:
             self._buyer.finder.note_conversation(_compute_conversation_id(meter), receipt.seller)
         return receipt
 
-    def _list_sources(self, name: str) -> dict[bytes, Source]:
-        sources = dict.fromkeys(self._shelf.list_unconfirmed(name), Source(0, None))
+    def _list_sources(self, name: str) -> dict[bytes, ModelCopy]:
+        sources = dict.fromkeys(self._shelf.list_unconfirmed(name), ModelCopy(0, None))
         for listing in self._shelf.list_others(afresh=True).get(name, ()):
-            sources[listing.seller] = Source(
+            sources[listing.seller] = ModelCopy(
                 listing.details.context if listing.details else 0, listing.traits
             )
         if (own := self._shelf.own.get(name)) is not None:
-            sources[self._node.key.public] = Source(own.context, self._shelf.get_traits(name))
+            sources[self._node.key.public] = ModelCopy(own.context, self._shelf.get_traits(name))
         return sources
 
     def _is_choosing_seller(self, name: str) -> bool:
         market = self._buyer.markets.get(compute_model_id(name))
         return market is not None and market.is_deciding
 
-    def _make_order(self, meter: TokenMeter, choice: Choice, watch: Watch | None) -> Order:
+    def _make_order(
+        self, meter: TokenMeter, choice: ServerChoice, watch: AnswerWatch | None
+    ) -> CallOrder:
         name = meter.request.model
         message = join_request(meter.path, meter.body) if meter.path == "messages" else None
         meter = _translate_to_chat(meter)
-        return Order(
+        return CallOrder(
             compute_model_id(name),
             name,
             partial(self._list_sellers, name),
@@ -404,14 +416,18 @@ class ModelService:
         )
 
     async def _buy(
-        self, meter: TokenMeter, deliver: Deliver | None, choice: Choice, watch: Watch | None
-    ) -> Receipt:
+        self,
+        meter: TokenMeter,
+        deliver: Deliver | None,
+        choice: ServerChoice,
+        watch: AnswerWatch | None,
+    ) -> CallReceipt:
         order = self._make_order(meter, choice, watch)
         if watch is not None:
             withdrawal = watch.withdrawal
             withdrawal.is_bought = True
             order.on_paid = withdrawal.note_bill
-            order.on_part_paid = lambda price: withdrawal.note_bill(Paid(price, 0, 0))
+            order.on_part_paid = lambda price: withdrawal.note_bill(BilledCall(price, 0, 0))
             order.is_withdrawn = lambda: withdrawal.is_withdrawn
         try:
             with choice.join_queue(self._queue):
@@ -432,10 +448,10 @@ class ModelService:
         listed = [listing.seller for listing in self._shelf.list_others(afresh=True).get(name, ())]
         return listed + self._shelf.list_unconfirmed(name)
 
-    def _find_objection(self, name: str, choice: Choice, seller: bytes, rates: Rates) -> str:
+    def _find_objection(self, name: str, choice: ServerChoice, seller: bytes, rates: Rates) -> str:
         """Why the request may not go to this seller at these rates; empty if it may."""
 
-        def is_posted(listed: dict[str, list[Listing]]) -> bool:
+        def is_posted(listed: dict[str, list[ModelListing]]) -> bool:
             models = (listing.model for listing in listed.get(name, ()) if listing.seller == seller)
             return any(
                 rates.is_within(Rates(0, model.per_input, model.per_output)) for model in models
@@ -462,7 +478,7 @@ class ModelService:
         deliver: Deliver | None,
         silence_s: float,
         yields: bool,
-    ) -> Receipt:
+    ) -> CallReceipt:
         me = self._node.key.public
         collected = list[bytes]()
         scope = trio.CancelScope()
@@ -491,7 +507,7 @@ class ModelService:
                     problems.append(problem)
                     scope.cancel()
 
-        work = Work(me, meter.body, meter, emit)
+        work = CallWork(me, meter.body, meter, emit)
         detail = "its answer is unreadable or overdue"
         work.announce, work.yields = partial(forward, []), yields
         # The call is free, so its output is not capped.
@@ -508,13 +524,13 @@ class ModelService:
             detail = failed.detail
         else:
             if not scope.cancel_called:
-                return Receipt(me, Paid(0, *work.units, work.report), collected)
+                return CallReceipt(me, BilledCall(0, *work.units, work.report), collected)
         if problems:
             raise problems[0]
         raise Problem("seller-failed", f"this node's own model failed: {detail}", status=502)
 
 
-def _describe_source(seller: bytes, source: Source, record: str) -> schemas.ModelSource:
+def _describe_source(seller: bytes, source: ModelCopy, record: str) -> schemas.ModelSource:
     traits = source.traits or ModelTraits("", "", "", None)
     return schemas.ModelSource(
         seller=compute_peer_id(seller),

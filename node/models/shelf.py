@@ -12,7 +12,7 @@ import httpx
 import trio
 from msgspec.structs import replace
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from crdt.items import Data
 from econode.client.authorities import make_context
 from econode.errors import Error
@@ -20,8 +20,8 @@ from identity.errors import InvalidBytes
 from node.agents.offers.service import check_agent
 from node.calls.buyer import Buyer
 from node.calls.prepayments import require_tabs
-from node.calls.seller import Seller
-from node.calls.wares import Wares
+from node.calls.products import Products
+from node.calls.seller import CallSeller
 from node.home.buyers import parse_buyers
 from node.home.config_calls import SERVERS_MAX
 from node.machine.beat import await_beat
@@ -64,7 +64,7 @@ never closes a connection just as it is reused.
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class ModelListing:
     """A model in one seller's list. Sellers of earlier releases publish no `details`."""
 
     seller: bytes
@@ -80,25 +80,25 @@ class Shelf:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._wares = node.services[Wares]
+        self._products = node.services[Products]
         self._scout = node.services[Buyer].scout
         self._servers: dict[str, Server] = {}
         self.own: dict[str, SoldModel] = {}
         self.permanent: set[str] = set()
         self._is_leaving = False
-        self._listings: dict[str, list[Listing]] = {}
+        self._listings: dict[str, list[ModelListing]] = {}
         self._listed_at = float("-inf")
         self._readers = node.services[Readers]
         self._listed_for = node.avoided, self._readers.changes
-        self._rules = SlotRules(self._is_owner, self._wares.find_refusal, self._on_load_change)
+        self._rules = SlotRules(self._is_owner, self._products.find_refusal, self._on_load_change)
 
     def _is_owner(self, buyer: bytes) -> bool:
         return buyer == self._node.key.public or buyer in self._node.own_machines
 
     def _on_load_change(self) -> None:
-        self._node.services[Seller].load_reports.note_change()
+        self._node.services[CallSeller].load_reports.note_change()
         markets = self._node.services[Buyer].markets
-        for model in markets.keys() & self._wares.models.keys():
+        for model in markets.keys() & self._products.models.keys():
             markets[model].lot.unpark_all()  # the owner's requests may be waiting there
 
     async def run(self) -> None:
@@ -190,7 +190,7 @@ class Shelf:
             for server in leased
             for model in server.offer.models
         }
-        self._wares.models = {compute_model_id(name): sold for name, sold in self.own.items()}
+        self._products.models = {compute_model_id(name): sold for name, sold in self.own.items()}
         listed = self._list_own()
         details = self._list_own_details()
         changes = self._make_update_if_changed(MODELS, encode_models(listed) if listed else None)
@@ -210,7 +210,7 @@ class Shelf:
         model = self.own[name].model
         return ModelTraits(name, model.quantization, model.digest, model.abilities)
 
-    def _make_update_if_changed(self, key: Place, value: bytes | None) -> list[Data]:
+    def _make_update_if_changed(self, key: DataAddress, value: bytes | None) -> list[Data]:
         me = self._node.key.public
         directory = self._node.logs.directory
         published = directory.get_data(me, *key)
@@ -286,7 +286,7 @@ class Shelf:
         rates = ((name, sold.rates) for name, sold in sorted(self.own.items()))
         return tuple(ListedModel(name, rate.per_input, rate.per_output) for name, rate in rates)
 
-    def list_others(self, *, afresh: bool = False) -> dict[str, list[Listing]]:
+    def list_others(self, *, afresh: bool = False) -> dict[str, list[ModelListing]]:
         """The listings of the sellers that this node may call, by model, the cheapest first."""
         age = trio.current_time() - self._listed_at
         # On a light node `afresh` always reads the lists again, since it has just fetched new ones.
@@ -304,7 +304,7 @@ class Shelf:
                     traits_entry = directory.get_data(seller, *TRAITS)
                     traits = {} if traits_entry is None else _decode_traits(traits_entry.value)
                     for model in _decode_models(models_entry.value):
-                        listing = Listing(
+                        listing = ModelListing(
                             seller, model, details.get(model.name), traits.get(model.name)
                         )
                         self._listings.setdefault(model.name, []).append(listing)

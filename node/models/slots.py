@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.capacity import Footprint, sum_cache_shares
-from protocols.sharing.queue import Claim
+from protocols.sharing.queue import ResourceClaim
 from protocols.sharing.slots import ONE_SLOT, FittingSlotQueue
 
 _NO_FOOTPRINT = Footprint()
@@ -47,10 +47,10 @@ class Slots:
         self._rules = rules
         self.loaded_max = 0
         self._queue = FittingSlotQueue(self._fits)
-        self._footprints: dict[Claim, Footprint] = {}
+        self._footprints: dict[ResourceClaim, Footprint] = {}
         self._recent_models: set[str] = set()
         """The models asked since the server was last idle. A router unloads all others first."""
-        self._waiting: dict[Claim, _Waiter] = {}
+        self._waiting: dict[ResourceClaim, _Waiter] = {}
         self._calls = Counter[bytes]()
 
     def count_calls_ahead(self, buyer: bytes) -> int:
@@ -80,7 +80,7 @@ class Slots:
         models = {model_id, *running, *self._recent_models}
         return not self.loaded_max or len(models) <= self.loaded_max
 
-    def _fits(self, claim: Claim) -> bool:
+    def _fits(self, claim: ResourceClaim) -> bool:
         new = self._footprints[claim]
         cache_share = sum_cache_shares(new.model_id, [new, *self._list_running()])
         return cache_share <= 1 and self._may_load(new.model_id)
@@ -94,7 +94,7 @@ class Slots:
         An owner's call that `yields` takes turns like a guest's.
         """
         party = _YIELDING if yields else buyer
-        claim = Claim(party, ONE_SLOT, goes_first=self._rules.is_owner(party))
+        claim = ResourceClaim(party, ONE_SLOT, goes_first=self._rules.is_owner(party))
         waiter = self._waiting[claim] = _Waiter(buyer)
         self._footprints[claim] = footprint
         self._queue.enter(claim)

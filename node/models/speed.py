@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 import trio
 
-from node.calls.wares import Work
-from node.models.usage import Usage
+from node.calls.products import CallWork
+from node.models.usage import TokenCounter
 from protocols.calls.messages import WINDOW_MAX, ModelLoad
 from protocols.models.model_routing import OVERHEAD_TOKENS
 
@@ -35,7 +35,7 @@ class _Average:
         return round(1e6 * self._seconds / self._units) if is_known else 0
 
 
-class Speed:
+class ModelSpeed:
     """One model's average time per call, per input token and per output token."""
 
     def __init__(self) -> None:
@@ -53,7 +53,7 @@ class Speed:
         )
 
     @contextmanager
-    def measure(self, work: Work, usage: Usage, *, is_streamed: bool) -> Iterator[None]:
+    def measure(self, work: CallWork, usage: TokenCounter, *, is_streamed: bool) -> Iterator[None]:
         """Time the call that the block makes, unless it fails."""
         began_s = trio.current_time()
         first_output_s: float | None = None

@@ -22,7 +22,7 @@ class Outlet(Protocol):
     async def write(self, data: bytes) -> None: ...
 
 
-class Stream:
+class ResponseStream:
     """One streamed response. The call passes its output to `write_lines`, while `keep_alive` runs
     concurrently and fills long silences."""
 

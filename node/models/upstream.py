@@ -19,7 +19,7 @@ import httpx
 import msgspec
 import trio
 
-from node.calls.wares import CallFailed, Work
+from node.calls.products import CallFailed, CallWork
 from node.models import dialects
 from node.models.capacity import measure_footprint
 from node.models.forwarding import ask_for_stream, make_openai_request
@@ -31,14 +31,14 @@ from node.models.message_forwarding import (
 from node.models.message_reading import MessageReader
 from node.models.nesting import Json
 from node.models.overflow import check_length
-from node.models.pacing import Pace
+from node.models.pacing import AnswerPricer
 from node.models.prefixes import CACHING_ENGINES, RecentPrompts
-from node.models.reading import Reader, read_body
+from node.models.reading import ResponseReader, read_body
 from node.models.schemas import ModelOfferRequest, ServedModel
 from node.models.server_errors import explain_error
 from node.models.slots import SlotRules, Slots
-from node.models.speed import Speed
-from node.models.usage import Usage
+from node.models.speed import ModelSpeed
+from node.models.usage import TokenCounter
 from node.text.causes import name_cause
 from protocols.calls.limits import Shortfalls, find_lowest_limits
 from protocols.calls.messages import ModelLoad
@@ -70,7 +70,7 @@ class Server:
     rules: SlotRules = field(default_factory=SlotRules)
     slots: dict[str, Slots] = field(default_factory=dict)
     """By model id for Ollama, which runs each model apart; otherwise one for all."""
-    speeds: dict[str, Speed] = field(default_factory=dict)
+    speeds: dict[str, ModelSpeed] = field(default_factory=dict)
     prompts: dict[str, RecentPrompts] = field(default_factory=dict)
     shortfalls: Shortfalls = field(default_factory=Shortfalls)
     message_route: MessageRoute = field(default_factory=MessageRoute)
@@ -87,7 +87,7 @@ class Server:
 
 
 class SoldModel:
-    """One model of a server, in the form that the feature `calls` sells (a `Ware`)."""
+    """One model of a server, in the form that the feature `calls` sells (a `Product`)."""
 
     def __init__(self, server: Server, model: ServedModel) -> None:
         offer = server.offer
@@ -104,7 +104,7 @@ class SoldModel:
         self.slots = server.slots.setdefault(group, Slots(offer.jobs, server.rules))
         self.slots.loaded_max = offer.loaded_max
         self._prompts = server.prompts.setdefault(model.id, RecentPrompts())
-        self._speed = server.speeds.setdefault(model.id, Speed())
+        self._speed = server.speeds.setdefault(model.id, ModelSpeed())
 
     def describe_load(self, buyer: bytes) -> ModelLoad:
         usable = self.slots.count_usable(self._id)
@@ -116,13 +116,13 @@ class SoldModel:
     def make_meter(self, data: bytes) -> TokenMeter:
         return TokenMeter(data)
 
-    async def run(self, work: Work) -> None:
+    async def run(self, work: CallWork) -> None:
         server = self.server
         meter = work.meter
         assert isinstance(meter, TokenMeter)
         is_message = meter.path == "messages"
         request = (make_chat_request if is_message else make_openai_request)(meter, self.model)
-        usage = Usage(meter.estimate_inputs(self.context))
+        usage = TokenCounter(meter.estimate_inputs(self.context))
         work.update_units = partial(self._tally, work, meter, usage)
         pace = await self._start_pacing(work, meter, usage)
         server.under_way += 1
@@ -146,7 +146,7 @@ class SoldModel:
 
     @asynccontextmanager
     async def _hold_slot(
-        self, work: Work, meter: TokenMeter, request: Json, usage: Usage
+        self, work: CallWork, meter: TokenMeter, request: Json, usage: TokenCounter
     ) -> AsyncIterator[None]:
         offer = self.server.offer
         footprint = await measure_footprint(offer, self.model, meter, request, self._post)
@@ -161,24 +161,26 @@ class SoldModel:
             yield
 
     def _track_prompt(
-        self, work: Work, request: Json, usage: Usage
+        self, work: CallWork, request: Json, usage: TokenCounter
     ) -> AbstractContextManager[None]:
         if self.model.engine in CACHING_ENGINES and work.meter.outputs_max:
             return self._prompts.track(work, request, usage, self.jobs)
         return nullcontext()
 
-    async def _start_pacing(self, work: Work, meter: TokenMeter, usage: Usage) -> Pace | None:
+    async def _start_pacing(
+        self, work: CallWork, meter: TokenMeter, usage: TokenCounter
+    ) -> AnswerPricer | None:
         if work.ceiling is None:
             return None
         shortfalls = self.server.shortfalls
         rate = max(1, self.rates.per_input, self.rates.per_output)
         work.ceiling.on_excess = lambda excess: shortfalls.note(work.buyer, excess // rate, 0)
-        pace = Pace(work.ceiling, meter, usage, self.rates, self.per_cached)
+        pace = AnswerPricer(work.ceiling, meter, usage, self.rates, self.per_cached)
         await pace.wait_input_covered(is_trusted=shortfalls.trusts(work.buyer))
         return pace
 
     def _guard_limits(
-        self, buyer: bytes, meter: TokenMeter, request: Json, pace: Pace | None
+        self, buyer: bytes, meter: TokenMeter, request: Json, pace: AnswerPricer | None
     ) -> None:
         """Keep a call from using many more tokens than its buyer pays for.
 
@@ -210,7 +212,7 @@ class SoldModel:
         elif is_unlimited and (paid_outputs < OUTPUT_TOKENS_USUAL or request.get("ignore_eos")):
             ask_for_stream(request)
 
-    def _tally(self, work: Work, meter: TokenMeter, usage: Usage) -> None:
+    def _tally(self, work: CallWork, meter: TokenMeter, usage: TokenCounter) -> None:
         """Bring the call's units, discount and report up to date."""
         work.units, work.report = (usage.inputs, usage.outputs), usage.report(meter)
         billed, _ = meter.limit(*work.units)
@@ -218,7 +220,9 @@ class SoldModel:
         cached = min(billed, max(0, billed - uncached))
         work.discount = cached * (self.rates.per_input - self.per_cached)
 
-    def _record_usage(self, work: Work, meter: TokenMeter, usage: Usage, seconds: float) -> None:
+    def _record_usage(
+        self, work: CallWork, meter: TokenMeter, usage: TokenCounter, seconds: float
+    ) -> None:
         """Add a call's tokens to the server's statistics, and record the unpaid ones against its
         buyer."""
         server = self.server
@@ -241,9 +245,14 @@ class SoldModel:
         server.shortfalls.note(work.buyer, unpaid + excess, inputs + outputs)
 
     async def _forward_request(
-        self, work: Work, meter: TokenMeter, request: Json, usage: Usage, pace: Pace | None
+        self,
+        work: CallWork,
+        meter: TokenMeter,
+        request: Json,
+        usage: TokenCounter,
+        pace: AnswerPricer | None,
     ) -> None:
-        reader = Reader(work, request, usage, self.name, self._secrets, pace)
+        reader = ResponseReader(work, request, usage, self.name, self._secrets, pace)
         try:
             await check_length(self.model, meter, request, self._post)
             if meter.path in ("rerank", "tokenize"):

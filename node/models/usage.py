@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from identity.keys import compute_peer_id
-from node.calls.orders import Receipt
+from node.calls.orders import CallReceipt
 from node.models.nesting import Json, decode_object
 from protocols.calls.messages import REPORT_BYTES_MAX
 from protocols.calls.metering import TokenMeter
@@ -19,7 +19,7 @@ _REPORT_FIELDS = ("usage", "timings")
 """llama.cpp adds `timings`, from which chat pages show their speed."""
 
 
-class Usage:
+class TokenCounter:
     """Counts one call's tokens at its seller. Estimates are used until the model server reports its
     own counts.
     """
@@ -124,7 +124,7 @@ def _dict_or_empty(untrusted: object) -> Json:
     return untrusted if isinstance(untrusted, dict) else {}
 
 
-def build_report(receipt: Receipt, answer_usage: Any = None) -> Json:
+def build_report(receipt: CallReceipt, answer_usage: Any = None) -> Json:
     """Build the fields `usage` and `timings` of the response to the buyer's program.
 
     `usage` has the counts and details that the seller has reported, but never fewer tokens than

@@ -29,7 +29,7 @@ from node.network.links.rate import RateLimit
 from node.pbft.driver import read_clock_ms
 from node.place import NodeContext, Place
 from protocols.ledger import evidence
-from protocols.ledger.evidence import Claim, Evidence, TellEvidence, UnknownMembers
+from protocols.ledger.evidence import AllegedOffence, Evidence, TellEvidence, UnknownMembers
 from protocols.ledger.operations.operation import Accuse, AccuseCommittee
 from protocols.pbft.committee import Committee
 from protocols.pbft.evidence import Offence
@@ -63,7 +63,7 @@ EVIDENCE_BYTES_MAX = evidence.EVIDENCE_FILE_BYTES_MAX
 
 
 @dataclass(slots=True)
-class Case:
+class EvidenceCase:
     """Verified evidence of one act of cheating, which this node holds in order to report it to the
     committee.
 
@@ -71,7 +71,7 @@ class Case:
     `seen_ms` is unknown for forks of peers' logs.
     """
 
-    claim: Claim
+    claim: AllegedOffence
     evidence: Evidence
     seen_ms: int | None
     due_s: float
@@ -82,7 +82,7 @@ class Docket:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self.cases: dict[bytes, Case] = {}
+        self.cases: dict[bytes, EvidenceCase] = {}
         self._rate_limits: dict[bytes, RateLimit] = {}
         self._unchecked_sender, self._unchecked = trio.open_memory_channel[tuple[bytes, Evidence]](
             WAITING_MAX
@@ -102,7 +102,9 @@ class Docket:
                 raise LedgerError(
                     f"the stored proof of cheating {id_.hex()[:16]} is damaged: {error}"
                 ) from None
-            self.cases[claim.id] = Case(claim, proof, seen_ms, self._choose_accusation_time(claim))
+            self.cases[claim.id] = EvidenceCase(
+                claim, proof, seen_ms, self._choose_accusation_time(claim)
+            )
         for place in self._node.places.values():
             self.apply(place)
 
@@ -184,7 +186,7 @@ class Docket:
                 extra=about("evidence_busy"),
             )
 
-    async def take(self, told: Evidence, source: bytes | None = None) -> Claim:
+    async def take(self, told: Evidence, source: bytes | None = None) -> AllegedOffence:
         """Check evidence against a voter or a committee, store it, and forward it.
 
         It goes to every peer but `source`. Raises InvalidBytes if it proves nothing, and
@@ -256,14 +258,14 @@ class Docket:
                     )
         return None
 
-    def find_fork(self, committee: bytes) -> Case | None:
+    def find_fork(self, committee: bytes) -> EvidenceCase | None:
         """The case that proves that the committee certified two different entries at one position,
         and so must be halted; None if there is none.
         """
         forks = (case for case in self.cases.values() if case.claim.offender == committee)
         return next((case for case in forks if not self._is_single_member_fork(case.claim)), None)
 
-    def _is_single_member_fork(self, claim: Claim) -> bool:
+    def _is_single_member_fork(self, claim: AllegedOffence) -> bool:
         """Whether the claim is a fork of a committee of one member. Such a fork does not halt it.
 
         A lone member that continued after a restore from a backup may have signed two histories by
@@ -280,7 +282,7 @@ class Docket:
             if self._is_single_member_fork(case.claim)
         ]
 
-    def is_punished(self, claim: Claim) -> bool:
+    def is_punished(self, claim: AllegedOffence) -> bool:
         """Whether the offender has been punished.
 
         A member is punished once it is banned and has lost its bond. A forked committee is punished
@@ -311,7 +313,7 @@ class Docket:
         ]
         return fork_alarms + open_files.list_alarms() + self._node.executor.health.list_alarms()
 
-    async def _is_expired(self, claim: Claim) -> bool:
+    async def _is_expired(self, claim: AllegedOffence) -> bool:
         """Whether evidence of a fork is too old to act on.
 
         It is once the signers' epoch ended so long ago that they may have their bonds back. They
@@ -331,11 +333,11 @@ class Docket:
 
     # --- what is done -------------------------------------------------------------------------
 
-    def _has_capacity(self, claim: Claim) -> bool:
+    def _has_capacity(self, claim: AllegedOffence) -> bool:
         case_count = sum(case.claim.offender == claim.offender for case in self.cases.values())
         return len(self.cases) < CASES_MAX and case_count < CASES_OFFENDER_MAX
 
-    def _store_case(self, claim: Claim, proof: Evidence) -> bool:
+    def _store_case(self, claim: AllegedOffence, proof: Evidence) -> bool:
         if not self._has_capacity(claim):
             return False
         now_ms = read_clock_ms()
@@ -343,10 +345,12 @@ class Docket:
             self._node.ledger.put_evidence(claim.id, schema.encode(proof), now_ms)
         except LedgerFull:
             return False  # the disk is behind; peers resend it
-        self.cases[claim.id] = Case(claim, proof, now_ms, self._choose_accusation_time(claim))
+        self.cases[claim.id] = EvidenceCase(
+            claim, proof, now_ms, self._choose_accusation_time(claim)
+        )
         return True
 
-    def _choose_accusation_time(self, claim: Claim) -> float:
+    def _choose_accusation_time(self, claim: AllegedOffence) -> float:
         """The time (trio's clock) at which this node submits the accusation, unless another has.
 
         Members take turns in an order derived from the offence's id. Non-members come last.
@@ -358,13 +362,13 @@ class Docket:
         turn = order.index(me) if me in order else len(order)
         return trio.current_time() + TURN_SECONDS * turn
 
-    def _list_punishing_places(self, claim: Claim) -> list[Place]:
+    def _list_punishing_places(self, claim: AllegedOffence) -> list[Place]:
         if claim.kind == "committee":
             return self.list_bordering(claim.offender)
         place = self._node.places.get(claim.committee)
         return [] if place is None else [place]
 
-    def _accuse(self, case: Case) -> None:
+    def _accuse(self, case: EvidenceCase) -> None:
         """Submit the evidence to each committee that can still punish the offence."""
         claim = case.claim
         proof = case.evidence
@@ -401,13 +405,13 @@ class Docket:
         cases = [case for case in self.cases.values() if self._is_open(case.claim)]
         return (case.evidence for case in cases[-TELL_MAX:])
 
-    def _is_open(self, claim: Claim) -> bool:
+    def _is_open(self, claim: AllegedOffence) -> bool:
         """Whether the offence can be checked here, and is not punished yet."""
         known = self.find_committee(claim.committee, claim.epoch)
         return known is not None and not self.is_punished(claim)
 
 
-def _format_offender(claim: Claim) -> str:
+def _format_offender(claim: AllegedOffence) -> str:
     if claim.kind == "votes":
         return compute_peer_id(claim.offender)
     return claim.offender.hex()

@@ -34,8 +34,8 @@ from protocols.ledger.operations.tasks import GiveKeys, Heartbeat, RevealScores
 from protocols.ledger.operations.votes import AskVoters, OpenAnswers, SealAnswers
 from protocols.ledger.task_model import compute_task_id
 from protocols.pbft.committee import Committee
-from protocols.pbft.pool import Request
-from protocols.step import Certified, Executed, Transferred
+from protocols.pbft.pool import VerifiedOperation
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.facts")
 
@@ -72,7 +72,7 @@ class FactLines:
     def __init__(self, place: Place) -> None:
         self._place = place
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if not logger.isEnabledFor(logging.INFO):
             return
         location = {"committee": self._place.name, "position": executed.position}
@@ -98,7 +98,10 @@ def _log(level: int, line: dict[str, Any]) -> None:
 
 
 def list_lines(
-    executed: Executed, committee: str, least: int, drop: Callable[[str], bool] = lambda _: False
+    executed: BatchToStore,
+    committee: str,
+    least: int,
+    drop: Callable[[str], bool] = lambda _: False,
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """The level and fields of the log line for each fact of a batch, from level `least` up."""
     location = {"committee": committee, "position": executed.position}
@@ -128,7 +131,7 @@ def _list_logged_fields(kind: type[Fact]) -> tuple[tuple[str, bool], ...]:
     return tuple((name, name in account_fields) for name in logged)
 
 
-def tell_submitted(request: Request, committee: Committee, name: str) -> None:
+def tell_submitted(request: VerifiedOperation, committee: Committee, name: str) -> None:
     """Log an operation that this node sends now, with the ids of its subjects."""
     if not logger.isEnabledFor(logging.INFO) or find_bound().drop("operation_submitted"):
         return
@@ -139,7 +142,7 @@ def tell_submitted(request: Request, committee: Committee, name: str) -> None:
     logger.info("", extra=about("operation_submitted", **fields))
 
 
-def _list_subjects(request: Request, committee: Committee) -> dict[str, Any]:
+def _list_subjects(request: VerifiedOperation, committee: Committee) -> dict[str, Any]:
     operation = request.operation
     body = request.operation.body
     items: Sequence[HasTask] = ()

@@ -21,7 +21,7 @@ from node.monitoring.disk import DiskWatch
 from node.place import NodeContext, Place
 from node.service_set import Sample
 from node.version import get_version
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 LATENCY_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 COMMIT_LATENCY = "econode_commit_latency_seconds"
@@ -200,7 +200,7 @@ class PlaceMeter:
         self.grades: dict[str, int] = {}
         self.items_opened = self.items_accepted = self.items_left_out = self.items_sampled = 0
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         self.batches += 1
         self.operations += len(executed.operation_digests)
         for fact in executed.facts:

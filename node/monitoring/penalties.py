@@ -20,7 +20,7 @@ from crdt.tasks import find_failure_code
 from econode.formats import failure_codes
 from econode.text.quantities import format_count
 from identity.sealing import is_sealed
-from node.agents.work.executor import Failed, Reason
+from node.agents.work.executor import FailedRun, FailureReason
 from node.logger.lines import about, escape
 from node.machine.local_time import tell_clock
 from node.network.replication.blob_store import BlobAbsent, BlobError, StoreFull
@@ -31,7 +31,7 @@ from node.text.differences import format_differing_excerpts, format_digest
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.ledger.seller_model import Strike
 from protocols.ledger.task_rules.strikes import STRIKE_MS
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 logger = logging.getLogger("econode.agent")
 
@@ -56,7 +56,7 @@ _PENALTY_KINDS: tuple[type[Fact], ...] = (
     facts.Slashed,
     facts.Paused,
 )
-_OUTVOTED = Failed(Reason.CRASHED, "it rejects inputs for which others get results")
+_OUTVOTED = FailedRun(FailureReason.CRASHED, "it rejects inputs for which others get results")
 _BAN_REMEDY = (
     "A ban is permanent. To sell again, join with a new home (`econode join`) and move the free"
     " credits there (`econode stake pay`)"
@@ -88,7 +88,7 @@ class Penalties(Woken):
         self._slashed: facts.Slashed | None = None
         self._in_committee = "" if place.name == MAIN_COMMITTEE else f" in committee {place.name}"
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         penalty_facts = executed.find(*_PENALTY_KINDS)
         for fact in penalty_facts:
             if isinstance(fact, facts.Outvoted) and fact.party == self._me:

@@ -17,9 +17,9 @@ from crdt.subjects import TaskFact
 from crdt.tasks import ENDED_STATES, TaskRow, fold_task
 from identity.keys import compute_peer_id
 from node.place import NodeContext, Place
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from protocols.ledger.duties import Duty
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 NS_PER_MS = 1_000_000
 LAG_MS_MAX = 5_000
@@ -97,7 +97,7 @@ class TaskSpans:
                 if place.chain.state.get_task(row.task) is not None:  # the ledger may lag behind
                     self._track_if_own(place, row, row.opened_ms * NS_PER_MS, None)
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         # Date the spans by the local clock, since the agreed time lags by up to a second. The cap
         # makes old batches, which the node executes while catching up, keep about their real time.
         at_ns = min(time.time_ns(), (executed.time_ms + LAG_MS_MAX) * NS_PER_MS)
@@ -139,7 +139,7 @@ class TaskSpans:
             began_ns=ended_ns - round((trio.current_time() - began_s) * 1e9),
             ended_ns=ended_ns,
             attributes=attributes,
-            failure=result.reason if isinstance(result, Failure) else None,
+            failure=result.reason if isinstance(result, RunFailure) else None,
         )
         self._send(span)
 

@@ -9,14 +9,14 @@ from collections import Counter
 from collections.abc import Iterable
 
 from node.logger.lines import about
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.version import get_version
 from protocols.ledger.operations.upgrades import AnnounceSemantics
 from protocols.ledger.semantics import SUPPORTED
 from protocols.ledger.state import EconomyState
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.upgrades")
 
@@ -44,7 +44,7 @@ class Announcer:
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self._last_announcement: Ordered | None = None
+        self._last_announcement: SubmittedOperation | None = None
         """The last announcement that was submitted. No further one is sent while it is pending."""
         self._is_outdated = False
 
@@ -82,7 +82,7 @@ class Announcer:
             and self._last_announcement.request.operation in pending
         )
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         self.announce()
 
     def on_transferred(self, transferred: Transferred) -> None:

@@ -10,7 +10,7 @@ arguments. Each call gets a `REPLY` (status, whether it is the last for this req
 the paths of the files that it returned, joined by zero bytes, and the body of its result. A request
 without calls gets no reply, and ends the previous request early. If the count has the bit
 `HAS_LAYOUT`, a reply with the status `ASKS_TOUCHED` gets a `COUNT` of bytes and the JSON of
-`Layout.list_touched`.
+`FolderLayout.list_touched`.
 
 In a container it is confined already. It receives its pipes through its standard input, and then
 sends one byte to signal that it has started.

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import trio
 
-from econode.machine.folder_layout import Layout
+from econode.machine.folder_layout import FolderLayout
 from econode.machine.folder_watch import Overflow
 
 
@@ -16,7 +16,7 @@ class FileGate:
     """
 
     def __init__(self) -> None:
-        self.layout: Layout | None = None
+        self.layout: FolderLayout | None = None
         self.awaited_file = ""
         """The file for which a system call is being held back."""
         self._may_hold = False

@@ -37,9 +37,9 @@ from econode.runtime.function_call import (
     THREADS,
 )
 from node.machine.priority import NORMAL, Priority
-from node.machine.turn import OVERRUN, Turn
+from node.machine.turn import OVERRUN, PackTurns
 from node.native import child
-from node.native.workspace import Workspace
+from node.native.workspace import SandboxFolders
 from node.sandbox import folders
 
 OPEN_FILES_MAX = 1_024
@@ -94,7 +94,7 @@ class Bounds:
     priority: Priority = NORMAL
 
 
-class Reply(NamedTuple):
+class SandboxReply(NamedTuple):
     """A call's result, whose list of files is still empty, and the paths of the returned files."""
 
     result: bytes
@@ -182,8 +182,8 @@ def _make_protocol_error() -> RunFailed:
     return RunFailed("crashed", "the function disturbed the pipe that carries its results")
 
 
-def _report_files(kind: str, names: list[str]) -> list[Reply | RunFailed]:
-    return [Reply(_NO_FILES + values.encode((kind, values.Unchecked(names))), [])]
+def _report_files(kind: str, names: list[str]) -> list[SandboxReply | RunFailed]:
+    return [SandboxReply(_NO_FILES + values.encode((kind, values.Unchecked(names))), [])]
 
 
 class Sandbox(ABC):
@@ -202,7 +202,7 @@ class Sandbox(ABC):
         folder.mkdir(mode=0o700, parents=True)
         self.function_path.parent.mkdir()
         self._reserve = folders.Reserve(folder)
-        self.files = Workspace(folder, self._check_disk, shared_inside)
+        self.files = SandboxFolders(folder, self._check_disk, shared_inside)
         self.is_reusable = True
         self.suspended_call: bytes | None = None
         """The arguments of a call that waits for a file. Only that call may come next."""
@@ -217,7 +217,7 @@ class Sandbox(ABC):
         self._began_s = self._cpu_s = 0.0
         self._began_cpu_s: float | None = 0.0
         """The CPU time at the start of the current call; None until the next check."""
-        self._turn: Turn | None = None
+        self._turn: PackTurns | None = None
         self._preempted = trio.Event()
 
     @abstractmethod
@@ -278,8 +278,11 @@ class Sandbox(ABC):
     # --- calls ----------------------------------------------------------------------------------
 
     async def call(
-        self, calls: Sequence[bytes], on_output: Callable[[bytes], None], turn: Turn | None = None
-    ) -> list[Reply | RunFailed]:
+        self,
+        calls: Sequence[bytes],
+        on_output: Callable[[bytes], None],
+        turn: PackTurns | None = None,
+    ) -> list[SandboxReply | RunFailed]:
         """Call the function on the arguments in `calls`, in order, and return the outcomes.
 
         The series may end early, but at least one call is made. Only the last outcome may name
@@ -287,7 +290,7 @@ class Sandbox(ABC):
         time slice: it limits the run time, and ends the series early when another buyer is waiting.
         While `turn` is frozen, the sandbox's processes are stopped.
         """
-        replies: list[Reply] = []
+        replies: list[SandboxReply] = []
         self._begin_request(turn)
         has_all_replies = False
         async with trio.open_nursery() as nursery:
@@ -310,7 +313,7 @@ class Sandbox(ABC):
             nursery.cancel_scope.cancel()
         with suppress(BlockingIOError):
             on_output(os.read(self._output.fileno(), _READ_BYTES))
-        outcomes: list[Reply | RunFailed] = [*replies]
+        outcomes: list[SandboxReply | RunFailed] = [*replies]
         if self._failure is not None:
             await self._end()
             # A failure after the last reply is charged to the last call.
@@ -318,7 +321,7 @@ class Sandbox(ABC):
             outcomes = [*successes, self._failure]
         return self._conclude(outcomes)
 
-    def _begin_request(self, turn: Turn | None) -> None:
+    def _begin_request(self, turn: PackTurns | None) -> None:
         self._turn = turn
         self._preempted = trio.Event()
         self.is_reusable = False
@@ -330,7 +333,7 @@ class Sandbox(ABC):
         if turn is None:
             self._freeze(False)
 
-    def _conclude(self, outcomes: list[Reply | RunFailed]) -> list[Reply | RunFailed]:
+    def _conclude(self, outcomes: list[SandboxReply | RunFailed]) -> list[SandboxReply | RunFailed]:
         """Decide whether the sandbox can be reused, and return the outcomes. If the call needed
         files that have not arrived, return a list of those files instead."""
         try:
@@ -346,7 +349,7 @@ class Sandbox(ABC):
         return outcomes
 
     async def _exchange(
-        self, calls: Sequence[bytes], replies: list[Reply], nursery: trio.Nursery
+        self, calls: Sequence[bytes], replies: list[SandboxReply], nursery: trio.Nursery
     ) -> None:
         if self.suspended_call is None:
             parts = [
@@ -380,7 +383,7 @@ class Sandbox(ABC):
             if must_be_last and not is_last:
                 raise _make_protocol_error()
             names = parse_names(await self._read(names_bytes))
-            replies.append(Reply(await self._read_result(body_bytes), names))
+            replies.append(SandboxReply(await self._read_result(body_bytes), names))
             self._began_s = self._read_clock_s()
             self._began_cpu_s = None
 
@@ -403,7 +406,7 @@ class Sandbox(ABC):
             await self._send(child.COUNT.pack(len(touched)) + touched)
         raise _make_protocol_error()
 
-    async def _preempt_when_asked(self, turn: Turn) -> None:
+    async def _preempt_when_asked(self, turn: PackTurns) -> None:
         """Once another buyer waits, have the process begin no further call of this request."""
         await trio.sleep(_QUANTUM_S)
         await turn.must_end.wait()

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from node.machine.turn import Turn
+from node.machine.turn import PackTurns
 
 WAIT_SECONDS_MAX = 30.0
 """After this wait a sandbox starts anyway, so that stalled starts cannot hold up the others."""
@@ -22,7 +22,7 @@ class StartQueue:
         self._places = trio.Semaphore(width)
 
     @asynccontextmanager
-    async def admit(self, turn: Turn | None) -> AsyncIterator[None]:
+    async def admit(self, turn: PackTurns | None) -> AsyncIterator[None]:
         """Wait for a place, and hold it during the block.
 
         A frozen turn waits without a place: a process that is stopped at its very start could

@@ -17,7 +17,7 @@ import trio
 from econode.agents.calling import RunFailed
 from econode.machine.folder_layout import (
     DesiredFiles,
-    Layout,
+    FolderLayout,
     open_below,
     remove_entries,
     remove_entry,
@@ -34,7 +34,7 @@ MISSED_MAX = 8_192
 _FULL_SCAN_THRESHOLD = 1_000
 
 
-class Workspace:
+class SandboxFolders:
     """The working folder and the read-only shared files of the sandbox in `folder`.
 
     `check_disk` gets the bytes that count towards the limit and the bytes about to be written, and
@@ -51,7 +51,7 @@ class Workspace:
         self.shared = folder / "shared"
         self._shared_inside = shared_inside or self.shared
         self._links: dict[Path, Path] = {}
-        self._layout: Layout | None = None
+        self._layout: FolderLayout | None = None
         self.gate = FileGate()
         self.work.mkdir()
         self.shared.mkdir()
@@ -93,7 +93,7 @@ class Workspace:
             await self.tidy()
         if wanted is not None and (self._layout is None or wanted != self._layout.wanted):
             owner = NOBODY if 0 in os.getresuid() else None
-            self._layout = self.gate.layout = self._layout or Layout(self.work, owner)
+            self._layout = self.gate.layout = self._layout or FolderLayout(self.work, owner)
             self._check_disk_space(wanted, self._layout.wanted)
             with _fail_on_event_overflow():
                 await trio.to_thread.run_sync(self._layout.apply, wanted)

@@ -28,10 +28,10 @@ from protocols.ledger.operations.operation import (
 )
 from protocols.ledger.operations.samples import OpenSamples
 from protocols.ledger.requests import parse_request
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.submitter import RESEND_MS, Submitter, pack_submits
 from protocols.router import Seat
-from protocols.step import Certified, Executed, Send, Step, Transferred
+from protocols.step import BatchToStore, Certified, Send, Step, Transferred
 
 BROADCAST_DELAY_SECONDS = 0.15
 """How long a member sends the operations with its bids and results only to the primary.
@@ -42,14 +42,14 @@ proposal. If not, they are sent a copy, so that they can notice that the primary
 _BIDS_AND_RESULTS = frozenset({CommitBids, RevealBids, CommitWork, RevealWork, OpenSamples})
 
 
-class Ordered:
+class SubmittedOperation:
     """A submitted operation and its outcome.
 
     Once the operation is executed, `position` is its batch's position in the log, `facts` are that
     batch's ledger events, and `rejected` is the rejection, if there was one.
     """
 
-    def __init__(self, request: Request, has_ended: trio.Event | None = None) -> None:
+    def __init__(self, request: VerifiedOperation, has_ended: trio.Event | None = None) -> None:
         self.request = request
         self.submitted_at = trio.current_time()
         self.position = 0
@@ -98,19 +98,19 @@ class Account:
         seat: Seat,
         submitter: Submitter,
         observe: Callable[[float], None] = lambda _: None,
-        tell: Callable[[Request], None] = lambda _: None,
+        tell: Callable[[VerifiedOperation], None] = lambda _: None,
     ) -> None:
         self.tell = tell
         self.observe = observe
         self._driver = driver
         self._seat = seat
         self._submitter = submitter
-        self._pending: dict[bytes, Ordered] = {}
+        self._pending: dict[bytes, SubmittedOperation] = {}
         self._journal: Journal | None = None
-        self._recalled: list[Ordered] = []
+        self._recalled: list[SubmittedOperation] = []
         """The pending operations that were sent before this node's restart."""
-        self._unsent: list[Request] = []
-        self._sent_to_primary: list[Request] = []
+        self._unsent: list[VerifiedOperation] = []
+        self._sent_to_primary: list[VerifiedOperation] = []
         """The requests that only the primary has been sent so far. They are sent to all members
         when the deadline of `_broadcast_timer` passes.
         """
@@ -145,7 +145,7 @@ class Account:
         next_nonce = core.application.get_next_nonce(account)
         for request in journal.read(core.committee, account, next_nonce):
             for adopted in self._submitter.adopt(request):
-                self._pending[adopted.digest] = Ordered(adopted)
+                self._pending[adopted.digest] = SubmittedOperation(adopted)
         self._recalled = list(self._pending.values())
 
     def get_pending(self) -> list[Operation]:
@@ -159,7 +159,7 @@ class Account:
             return 0.0
         return trio.current_time() - oldest.submitted_at
 
-    async def submit(self, body: AnyBody) -> Ordered:
+    async def submit(self, body: AnyBody) -> SubmittedOperation:
         """Sign and send an operation with this `body`, without waiting for its execution.
 
         If too many operations are pending, callers wait, and are served in order of arrival.
@@ -178,7 +178,7 @@ class Account:
             self._capacity_freed = trio.Event()
         await self._capacity_freed.wait()
 
-    def try_submit(self, body: AnyBody) -> Ordered | None:
+    def try_submit(self, body: AnyBody) -> SubmittedOperation | None:
         """Like `submit`, or None when too many operations are under way.
 
         This is for services that derive their operations from the state, and so derive them again
@@ -189,13 +189,15 @@ class Account:
                 return ordered
         return self._submit_new(body)
 
-    def _submit_new(self, body: AnyBody) -> Ordered | None:
+    def _submit_new(self, body: AnyBody) -> SubmittedOperation | None:
         ordered = self.prepare(body)
         if ordered is not None:
             self.release(ordered)
         return ordered
 
-    def prepare(self, body: AnyBody, has_ended: trio.Event | None = None) -> Ordered | None:
+    def prepare(
+        self, body: AnyBody, has_ended: trio.Event | None = None
+    ) -> SubmittedOperation | None:
         """Sign an operation with this `body`, but do not send it until `release` is called.
 
         In between, a caller can store the operation, to find it again after a restart. Returns None
@@ -207,16 +209,16 @@ class Account:
         if request is None:
             return None
         self._submitter.hold(request)
-        ordered = self._pending[request.digest] = Ordered(request, has_ended)
+        ordered = self._pending[request.digest] = SubmittedOperation(request, has_ended)
         return ordered
 
-    def release(self, ordered: Ordered) -> None:
+    def release(self, ordered: SubmittedOperation) -> None:
         """Send an operation from `prepare`, and resend it until it is executed."""
         self._submitter.release(ordered.request)
         self.tell(ordered.request)
         self._queue_for_sending([ordered.request])
 
-    def resume(self, statement: bytes) -> Ordered | None:
+    def resume(self, statement: bytes) -> SubmittedOperation | None:
         """Send again a signed operation that `prepare` made before a restart.
 
         Call this before signing anything else. Returns None if the operation's nonce has been used
@@ -225,11 +227,11 @@ class Account:
         request, _ = parse_request(statement, self._seat.core.committee)
         sent = self._submitter.adopt(request)
         for adopted in sent:
-            self._pending[adopted.digest] = Ordered(adopted)
+            self._pending[adopted.digest] = SubmittedOperation(adopted)
         self._queue_for_sending(sent)
         return self._pending.get(request.digest)
 
-    def _queue_for_sending(self, requests: list[Request]) -> None:
+    def _queue_for_sending(self, requests: list[VerifiedOperation]) -> None:
         if not self._unsent and requests:
             self._driver.post(self._send_unsent)
         self._unsent += requests
@@ -281,7 +283,7 @@ class Account:
             self._unsent.clear()
             self._capacity_freed.set()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         own_digests = [digest for digest in executed.operation_digests if digest in self._pending]
         rejected = find_rejected(executed.facts) if own_digests else {}
         for digest in own_digests:
@@ -336,7 +338,7 @@ class Account:
     def on_certified(self, certified: Certified) -> None:
         """Nothing to do: an account needs no certificates."""
 
-    def _is_nonce_used(self, request: Request) -> bool:
+    def _is_nonce_used(self, request: VerifiedOperation) -> bool:
         application = self._seat.core.application
         return application.get_next_nonce(request.signer) > request.operation.nonce
 
@@ -357,7 +359,7 @@ class Account:
         self._sent_to_primary += requests
         return self._send(requests, now_ms, to=core.committee.get_primary(core.view))
 
-    def _is_for_primary(self, requests: list[Request], now_ms: int) -> bool:
+    def _is_for_primary(self, requests: list[VerifiedOperation], now_ms: int) -> bool:
         """Whether these requests go to the primary alone at first."""
         core = self._seat.core
         is_primary_healthy = (
@@ -368,7 +370,7 @@ class Account:
 
     def _send(
         self,
-        requests: list[Request],
+        requests: list[VerifiedOperation],
         now_ms: int,
         *,
         to: bytes | None = None,

@@ -4,7 +4,7 @@ Evidence is a pair of contradicting signed statements. A proven offender loses i
 that it has locked as security.
 """
 
-from node.pbft.account import Account, Ordered
+from node.pbft.account import Account, SubmittedOperation
 from protocols.ledger.chain import Chain
 from protocols.ledger.operations.operation import Accuse, AccuseCommittee
 from protocols.router import Seat
@@ -18,7 +18,7 @@ class Accuser:
         self._seat = seat
         self._account = account
         self._me = me
-        self._accusations: dict[bytes, Ordered] = {}
+        self._accusations: dict[bytes, SubmittedOperation] = {}
 
     def accuse(self, offender: bytes, body: Accuse | AccuseCommittee) -> None:
         """Submit `body`, unless this node cannot pay the fee or has accused the offender before."""

@@ -19,7 +19,7 @@ from crdt.facts import AuctionEnded, Exported
 from crdt.tasks import get_task
 from node.ledger.ledger import Ledger
 from protocols.pbft.core import Core
-from protocols.step import Executed, Transferred
+from protocols.step import BatchToStore, Transferred
 
 SHARING_BATCHES = 16
 """The most batches that share one certificate."""
@@ -33,7 +33,7 @@ AWAITED = frozenset({AuctionEnded, Exported})
 """The facts (ledger events) whose certificate somebody usually waits for."""
 
 
-def is_due(executed: Executed, core: Core) -> bool:
+def is_due(executed: BatchToStore, core: Core) -> bool:
     """Whether this batch needs its certificate at once, rather than sharing a later batch's.
 
     `core` is the consensus state machine that has executed the batch.
@@ -47,9 +47,9 @@ def is_due(executed: Executed, core: Core) -> bool:
     )
 
 
-def choose_quiet_s(event: Executed | Transferred) -> float:
+def choose_quiet_s(event: BatchToStore | Transferred) -> float:
     """How long a batch that is not signed at once waits to share a later one's certificate."""
-    has_tasks = isinstance(event, Executed) and any(map(get_task, event.facts))
+    has_tasks = isinstance(event, BatchToStore) and any(map(get_task, event.facts))
     return TASKS_QUIET_SECONDS if has_tasks else QUIET_SECONDS
 
 

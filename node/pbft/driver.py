@@ -31,7 +31,7 @@ from node.machine.clock import read_clock_ms as read_clock_ms
 from node.machine.clock import read_timer_ms
 from node.network.links.bans import FAULT, VIOLATION
 from node.network.links.transport import Inbound, Transport
-from node.network.links.turns import Turns
+from node.network.links.turns import PeerTurns
 from node.pbft.confirmer import Confirmer, choose_quiet_s, is_due
 from node.pbft.idle_polls import IdlePolls
 from node.pbft.serving import Serving
@@ -41,10 +41,10 @@ from protocols.messages import Batches, CommitteeMessage, GiveState, OfferState,
 from protocols.pbft.submitter import join_submits
 from protocols.router import AnyHop, Router, Seat, decode_frame, encode_frame, pack_votes
 from protocols.step import (
+    BatchToStore,
     Certified,
     EndsProven,
     Equivocation,
-    Executed,
     History,
     Persist,
     Send,
@@ -82,7 +82,7 @@ FROM_STRANGERS = (Status, Batches, OfferState, GiveState, WantBriefs)
 
 They contain only the peer's progress, or history that carries its own proof.
 """
-TOLD = {Executed: "on_executed", Certified: "on_certified", Transferred: "on_transferred"}
+TOLD = {BatchToStore: "on_executed", Certified: "on_certified", Transferred: "on_transferred"}
 """The name of the `Listener` method that receives each type of event."""
 
 Input = Callable[[int], Step]
@@ -100,7 +100,7 @@ returns True, the seat does not get the message.
 class Listener(Protocol):
     """Receives a committee's events. It is called in the middle of a step, and must not block."""
 
-    def on_executed(self, executed: Executed) -> None: ...
+    def on_executed(self, executed: BatchToStore) -> None: ...
 
     def on_certified(self, certified: Certified) -> None: ...
 
@@ -151,7 +151,7 @@ class Driver:
         self._to_serve: set[Serve] = set()
         """Pending catch-up requests, so that a repeated request gets only one response."""
         self._catch_up_queue, self._follower_queue = (
-            Turns[Serve](transport.is_member, SERVE_WAITING_MAX, 0, sharing=transport.sharing)
+            PeerTurns[Serve](transport.is_member, SERVE_WAITING_MAX, 0, sharing=transport.sharing)
             for _ in range(2)
         )
         """Peers that catch up and peers that follow are served from separate queues. A long answer
@@ -413,7 +413,7 @@ class Driver:
     async def _store_event(self, event: History) -> None:
         """Write an event to the ledger, and notify the listeners."""
         match event:
-            case Executed():
+            case BatchToStore():
                 await self._ledger.append_wait(to_batch(event))
                 self._on_stored(event)
             case Transferred():
@@ -430,14 +430,14 @@ class Driver:
             case _:
                 await self._ledger.keep_state(event)
 
-    def _on_stored(self, event: Executed | Transferred) -> None:
+    def _on_stored(self, event: BatchToStore | Transferred) -> None:
         core = self.router.seats[event.committee].core
         due = isinstance(event, Transferred) or is_due(event, core)
         quiet_s = choose_quiet_s(event)
         self._confirmer.note(event.committee, event.position, is_due=due, quiet_s=quiet_s)
         self.notify_listeners(event)
 
-    def notify_listeners(self, event: Executed | Certified | Transferred) -> None:
+    def notify_listeners(self, event: BatchToStore | Certified | Transferred) -> None:
         """Notify the committee's listeners.
 
         Votes and ledger are already written, so a failing listener affects only its own work.
@@ -512,14 +512,14 @@ class Driver:
         self._local_inputs.append(item)
         self._transport.inbound.wake()
 
-    def _choose_queue(self, serve: Serve) -> Turns[Serve]:
+    def _choose_queue(self, serve: Serve) -> PeerTurns[Serve]:
         seat = self.router.seats.get(serve.committee)
         if seat is None or not isinstance(serve, ServeBatches):
             return self._catch_up_queue
         is_recent = seat.core.executed - serve.start < RECENT_BATCHES
         return self._follower_queue if is_recent else self._catch_up_queue
 
-    async def _serve(self, queue: Turns[Serve]) -> None:
+    async def _serve(self, queue: PeerTurns[Serve]) -> None:
         """Answer peers that follow or catch up, from the ledger."""
         async for serve in queue:
             await self._ledger.flush()
@@ -536,7 +536,7 @@ class Driver:
             queue.charge(serve.to, read_s + send_s)
 
 
-def to_batch(executed: Executed) -> ExecutedBatch:
+def to_batch(executed: BatchToStore) -> ExecutedBatch:
     """Convert an executed batch to the ledger's record of it."""
     return ExecutedBatch(
         committee=executed.committee,

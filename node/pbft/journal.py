@@ -18,7 +18,7 @@ from node.logger.lines import about
 from node.machine.files import PRIVATE_MODE
 from protocols.ledger.requests import parse_request
 from protocols.pbft.committee import Committee
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.submitter import IN_FLIGHT_MAX
 
 logger = logging.getLogger("econode.consensus")
@@ -29,10 +29,12 @@ class Journal:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._stored: dict[bytes, Request] = {}
+        self._stored: dict[bytes, VerifiedOperation] = {}
         self._is_failing = False
 
-    def read(self, committee: Committee, account: bytes, next_nonce: int) -> list[Request]:
+    def read(
+        self, committee: Committee, account: bytes, next_nonce: int
+    ) -> list[VerifiedOperation]:
         """The stored operations from `next_nonce` on, up to the first missing nonce."""
         lines = []
         with self._report_failure(), suppress(FileNotFoundError):
@@ -52,7 +54,7 @@ class Journal:
             self._rewrite(requests)
         return requests
 
-    def add(self, requests: Iterable[Request]) -> None:
+    def add(self, requests: Iterable[VerifiedOperation]) -> None:
         """Store those operations that are new. Call this before they are sent."""
         if new := [request for request in requests if request.digest not in self._stored]:
             with self._report_failure():
@@ -67,7 +69,7 @@ class Journal:
         if len(self._stored) > (2 * IN_FLIGHT_MAX if pending else 0):
             self._rewrite([self._stored[digest] for digest in pending if digest in self._stored])
 
-    def _rewrite(self, requests: list[Request]) -> None:
+    def _rewrite(self, requests: list[VerifiedOperation]) -> None:
         self._stored = {request.digest: request for request in requests}
         with self._report_failure():
             if requests:
@@ -90,6 +92,6 @@ class Journal:
             self._is_failing = True
 
 
-def _encode_lines(requests: list[Request]) -> bytes:
+def _encode_lines(requests: list[VerifiedOperation]) -> bytes:
     # The break comes first, so that a line that was cut short does not spoil the next one.
     return "".join(f"\n{request.data.hex()}" for request in requests).encode()

@@ -2,7 +2,7 @@
 
 import trio
 
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 
 class Woken:
@@ -14,7 +14,7 @@ class Woken:
     def __init__(self) -> None:
         self._news = trio.Event()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if self._is_concerned():
             self._news.set()
 

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.pbft.account import Account, Ordered
+from node.pbft.account import Account, SubmittedOperation
 from protocols.ledger.operations.operation import Transfer
 from protocols.ledger.operations.payments import PAYMENTS_MAX, Payment, Transfers
 
-KeepShared = Callable[[Ordered, int], Awaitable[None]]
+KeepShared = Callable[[SubmittedOperation, int], Awaitable[None]]
 """A callback that stores a signed operation on disk, together with the index of the caller's
 transfer in it. It is called before the operation is sent.
 """
@@ -31,12 +31,12 @@ class _QueuedTransfer:
 @dataclass(slots=True)
 class _Group:
     transfers: list[_QueuedTransfer] = field(default_factory=list)
-    ordered: Ordered | None = None
+    ordered: SubmittedOperation | None = None
     is_sent: trio.Event = field(default_factory=trio.Event)
     has_ended: trio.Event = field(default_factory=trio.Event)
 
 
-class Payer:
+class TransferBatcher:
     """Batches the transfers given to `pay`; `run` sends them.
 
     The committee's rules must support the operation `transfers`.
@@ -48,7 +48,7 @@ class Payer:
         """The groups of transfers that are not signed yet, oldest first."""
         self._group_added = trio.Event()
 
-    async def pay(self, transfer: Transfer, keep: KeepShared | None = None) -> Ordered:
+    async def pay(self, transfer: Transfer, keep: KeepShared | None = None) -> SubmittedOperation:
         """Send a transfer, and return its operation once that has ended.
 
         The result's `wait` gives this transfer's outcome. Cancelling takes the transfer back only
@@ -60,7 +60,7 @@ class Payer:
             if outcome is not None:
                 return outcome
 
-    async def _send_in_group(self, waiting: _QueuedTransfer) -> Ordered:
+    async def _send_in_group(self, waiting: _QueuedTransfer) -> SubmittedOperation:
         if not self._groups or len(self._groups[-1].transfers) >= PAYMENTS_MAX:
             self._groups.append(_Group())
             self._group_added.set()
@@ -109,7 +109,7 @@ class Payer:
         await trio.lowlevel.checkpoint()  # let the callers add their next transfers
 
 
-async def _persist_all(ordered: Ordered, waiting: list[_QueuedTransfer]) -> None:
+async def _persist_all(ordered: SubmittedOperation, waiting: list[_QueuedTransfer]) -> None:
     if callbacks := [
         (queued.persist, queued.index) for queued in waiting if queued.persist is not None
     ]:
@@ -126,7 +126,7 @@ def _combine_transfers(waiting: list[_QueuedTransfer]) -> Transfer | Transfers:
     )
 
 
-def find_own(ordered: Ordered, index: int) -> Ordered | None:
+def find_own(ordered: SubmittedOperation, index: int) -> SubmittedOperation | None:
     """The outcome of transfer `index` in an operation that has ended.
 
     None if an earlier transfer was rejected: then this one was not tried, and never will be.
@@ -139,6 +139,6 @@ def find_own(ordered: Ordered, index: int) -> Ordered | None:
         return None
     if index == refused_index:
         return ordered
-    paid = Ordered(ordered.request)
+    paid = SubmittedOperation(ordered.request)
     paid.settle(ordered.position, ordered.facts, None)
     return paid

@@ -34,7 +34,7 @@ _END_POLL_S = 0.002
 _END_SECONDS_MAX = 30.0
 
 
-class Member(NamedTuple):
+class GroupProcess(NamedTuple):
     """A snapshot of one process of the group."""
 
     pid: int
@@ -55,7 +55,7 @@ class Member(NamedTuple):
     reaped_ticks: int
 
 
-class Usage(NamedTuple):
+class GroupUsage(NamedTuple):
     """The totals of a process group. `memory_bytes` counts shared pages for each process."""
 
     threads: int
@@ -96,7 +96,7 @@ def _count_forks() -> int | None:
     return None
 
 
-def _read_member(pid: int) -> Member:
+def _read_member(pid: int) -> GroupProcess:
     """Read a process's state from /proc.
 
     Raises FileNotFoundError or ProcessLookupError if the process has been reaped.
@@ -105,7 +105,7 @@ def _read_member(pid: int) -> Member:
     status = read_proc_file(f"/proc/{pid}/status")
     counts = {key: int(value) for key, value in _COUNTS.findall(status)}
     sizes = parse_sizes(status)
-    return Member(
+    return GroupProcess(
         pid=pid,
         parent=stat.parent,
         start_ticks=stat.start_ticks,
@@ -155,7 +155,7 @@ class ProcessGroup:
         self._may_grow = may_grow
         self._other_pids: list[int] = []
         self._last_fork_count: int | None = None
-        self.members: list[Member] = []
+        self.members: list[GroupProcess] = []
         """The processes as of the last `poll`, the leader first."""
         self._cpu_time = CpuTime()
         self._leader_smaps: FileIO | None = None
@@ -186,14 +186,14 @@ class ProcessGroup:
         ]
         return self._other_pids
 
-    def _read_others(self) -> list[Member]:
+    def _read_others(self) -> list[GroupProcess]:
         members = []
         for pid in self.list_others():
             with suppress(*PROCESS_GONE_ERRORS):
                 members.append(_read_member(pid))
         return members
 
-    def poll(self, is_alone: bool) -> Usage | None:
+    def poll(self, is_alone: bool) -> GroupUsage | None:
         """Measure all processes of the group; None if the leader's first thread has ended.
 
         With `is_alone`, the leader is known to be the only process, and no others are searched for.
@@ -212,7 +212,7 @@ class ProcessGroup:
             is_new = (member.pid, member.start_ticks) not in earlier
             borrowed = sizes.get(member.parent, 0) if is_new else 0
             memory_bytes += max(0, sizes[member.pid] - borrowed)
-        return Usage(
+        return GroupUsage(
             threads=sum(member.threads for member in self.members),
             descriptors=sum(member.descriptors for member in self.members[1:]),
             memory_bytes=memory_bytes,

@@ -42,7 +42,7 @@ the arguments, and a test whether the thread still waits. It must not raise.
 """
 
 
-class Watch(Protocol):
+class SystemCallWatch(Protocol):
     """Sees the system calls of `WATCHED` before they run, as `AccessWatch` does."""
 
     def inspect(
@@ -71,7 +71,10 @@ class Tether:
         socket.send_fds(self._node_end, [b"\0"], descriptors)
 
     def attach(
-        self, leader: int, watch: Watch | None = None, deputies: Mapping[str, Deputy] | None = None
+        self,
+        leader: int,
+        watch: SystemCallWatch | None = None,
+        deputies: Mapping[str, Deputy] | None = None,
     ) -> None:
         """Start answering the listener of the process group of `leader`, the sandbox's first
         process. Call this after that process has been started. `watch` is closed at its end.
@@ -95,7 +98,10 @@ class Tether:
 
 
 def _serve(
-    channel: socket.socket, group: int, watch: Watch | None, deputies: Mapping[str, Deputy]
+    channel: socket.socket,
+    group: int,
+    watch: SystemCallWatch | None,
+    deputies: Mapping[str, Deputy],
 ) -> None:
     try:
         listeners: list[int] = []
@@ -111,7 +117,7 @@ def _serve(
 
 
 def _answer_requests(
-    listener: int, group: int, watch: Watch | None, deputies: Mapping[str, Deputy]
+    listener: int, group: int, watch: SystemCallWatch | None, deputies: Mapping[str, Deputy]
 ) -> None:
     """Answer a process group's requests, until its last process has exited."""
     watched = index_by_number(WATCHED, os.uname().machine)

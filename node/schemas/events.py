@@ -12,7 +12,7 @@ LedgerTopic = Literal["entries", "tasks", "auctions"]
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class StreamStart:
     """The point in a committee's log at which an event stream starts: record number `item` within
     the log entry at `position`."""
 
@@ -31,10 +31,10 @@ class LogEvent:
     name: str
     id: str
     document: Answer
-    next: Start
+    next: StreamStart
 
 
-def list_events(entry: LogEntry, topics: Collection[str], start: Start) -> Iterator[LogEvent]:
+def list_events(entry: LogEntry, topics: Collection[str], start: StreamStart) -> Iterator[LogEvent]:
     """Yield a log entry's events on `topics`, from `start` on: its facts, then the entry itself."""
     first = start.item if entry.position == start.position else 0
     for item, fact in enumerate(entry.facts):
@@ -47,10 +47,10 @@ def list_events(entry: LogEntry, topics: Collection[str], start: Start) -> Itera
                 time_ms=entry.time_ms,
                 fact=fact,
             )
-            following = Start(entry.position, item + 1)
+            following = StreamStart(entry.position, item + 1)
             yield LogEvent(name, f"{entry.position}.{item}", event, following)
     if "entries" in topics:
-        yield LogEvent("entry", str(entry.position), entry, Start(entry.position + 1))
+        yield LogEvent("entry", str(entry.position), entry, StreamStart(entry.position + 1))
 
 
 def _classify(fact: dict[str, Any]) -> tuple[LedgerTopic | None, str, str]:

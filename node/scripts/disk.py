@@ -55,13 +55,13 @@ class _Entry:
 
 
 @dataclass(slots=True, eq=False)
-class File(_Entry):
+class ScriptFile(_Entry):
     number: int
     data: bytearray = field(default_factory=bytearray)
 
 
 @dataclass(slots=True, eq=False)
-class Device(File):
+class Device(ScriptFile):
     """A standard stream or /dev/null. It uses no disk space, and its size cannot be set."""
 
 
@@ -70,15 +70,15 @@ class Folder(_Entry):
     number: int
     path: str
     """The path from the root, with a slash after each name."""
-    entries: dict[str, File | Folder] = field(default_factory=dict)
+    entries: dict[str, ScriptFile | Folder] = field(default_factory=dict)
 
-    def get(self, name: str) -> File | Folder:
+    def get(self, name: str) -> ScriptFile | Folder:
         """The entry called `name`, or this folder if `name` is empty. Raises Denied."""
         if name and name not in self.entries:
             raise Denied(Errno.NOENT)
         return self.entries[name] if name else self
 
-    def walk(self) -> Iterator[tuple[str, File | Folder]]:
+    def walk(self) -> Iterator[tuple[str, ScriptFile | Folder]]:
         """Everything below this folder, with its path from the root."""
         folders = [self]
         while folders:
@@ -88,11 +88,11 @@ class Folder(_Entry):
                 if isinstance(entry, Folder):
                     folders.append(entry)
 
-    def list_files(self) -> Iterator[tuple[str, File]]:
-        return ((path, entry) for path, entry in self.walk() if type(entry) is File)
+    def list_files(self) -> Iterator[tuple[str, ScriptFile]]:
+        return ((path, entry) for path, entry in self.walk() if type(entry) is ScriptFile)
 
 
-class Disk:
+class ScriptDisk:
     """The file system of one run. All methods may raise Denied.
 
     `passed_ns` is the run's simulated clock, which gives the files their timestamps.
@@ -145,11 +145,11 @@ class Disk:
             require_folder(trail[-1].entries[last])
         return trail[-1], last
 
-    def find(self, start: Folder, path: str) -> File | Folder:
+    def find(self, start: Folder, path: str) -> ScriptFile | Folder:
         folder, name = self.locate(start, path)
         return folder.get(name)
 
-    def open(self, start: Folder, path: str, flags: int, *, to_write: bool) -> File | Folder:
+    def open(self, start: Folder, path: str, flags: int, *, to_write: bool) -> ScriptFile | Folder:
         """Find or create an entry.
 
         A caller that keeps it open calls `hold`, and later `release`.
@@ -169,15 +169,15 @@ class Disk:
             self.resize(require_file(entry), 0)
         return entry
 
-    def hold(self, entry: File | Folder) -> None:
+    def hold(self, entry: ScriptFile | Folder) -> None:
         entry.opened += 1
 
-    def release(self, entry: File | Folder) -> None:
+    def release(self, entry: ScriptFile | Folder) -> None:
         entry.opened -= 1
         self._free_if_unused(entry)
 
-    def make_file(self, folder: Folder, name: str) -> File:
-        file = File(self._allocate_inode(folder, name))
+    def make_file(self, folder: Folder, name: str) -> ScriptFile:
+        file = ScriptFile(self._allocate_inode(folder, name))
         self._link(folder, name, file)
         file.accessed_ns = file.modified_ns = folder.modified_ns
         return file
@@ -187,7 +187,7 @@ class Disk:
         self._link(folder, name, subfolder)
         subfolder.accessed_ns = subfolder.modified_ns = folder.modified_ns
 
-    def resize(self, file: File, size: int) -> None:
+    def resize(self, file: ScriptFile, size: int) -> None:
         if isinstance(file, Device):
             return
         growth = size - len(file.data)
@@ -242,7 +242,7 @@ class Disk:
         self._link(target, new_name, folder.entries.pop(name))
         folder.modified_ns = target.modified_ns
 
-    def _link(self, folder: Folder, name: str, entry: File | Folder) -> None:
+    def _link(self, folder: Folder, name: str, entry: ScriptFile | Folder) -> None:
         folder.entries[name] = entry
         folder.modified_ns = self.tick()
 
@@ -252,10 +252,10 @@ class Disk:
         entry.is_named = False
         self._free_if_unused(entry)
 
-    def _free_if_unused(self, entry: File | Folder) -> None:
+    def _free_if_unused(self, entry: ScriptFile | Folder) -> None:
         if not (entry.is_named or entry.opened or isinstance(entry, Device)):
             self._entry_count -= 1
-            self._free_bytes += len(entry.data) if isinstance(entry, File) else 0
+            self._free_bytes += len(entry.data) if isinstance(entry, ScriptFile) else 0
 
     def _allocate_bytes(self, size: int) -> None:
         if size > self._free_bytes:
@@ -273,8 +273,8 @@ class Disk:
         return next(self._inode_numbers)
 
 
-def require_file(entry: object) -> File:
-    if not isinstance(entry, File):
+def require_file(entry: object) -> ScriptFile:
+    if not isinstance(entry, ScriptFile):
         raise Denied(Errno.ISDIR)
     return entry
 

@@ -18,7 +18,7 @@ class Encoded(msgspec.Struct, forbid_unknown_fields=True):
     base64: bytes
 
 
-class Request(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
+class ProgramRequest(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     """The fields of a task's input that scripts and modules have in common."""
 
     arguments: tuple[str, ...] = ()
@@ -27,25 +27,25 @@ class Request(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     fuel: int
 
 
-class ScriptRequest(Request, kw_only=True):
+class ScriptRequest(ProgramRequest, kw_only=True):
     script: str
     fuel: int = python.RATE.included
 
 
-class ModuleRequest(Request, kw_only=True):
+class ModuleRequest(ProgramRequest, kw_only=True):
     module: str | Encoded
     fuel: int = wasm.RATE.included
 
 
 NO_REQUEST = "the input is no request as the specification has it"
-FUELLED: dict[str, tuple[type[Request], Rate]] = {
+FUELLED: dict[str, tuple[type[ProgramRequest], Rate]] = {
     python.TARGET: (ScriptRequest, python.RATE),
     wasm.TARGET: (ModuleRequest, wasm.RATE),
 }
 """The request type and fuel rate of each fuel-metered capability, by its target."""
 
 
-def read_request[R: Request](data: bytes, kind: type[R]) -> R | None:
+def read_request[R: ProgramRequest](data: bytes, kind: type[R]) -> R | None:
     """Parse a task's input; None if it is invalid.
 
     The parser's error message is dropped: its wording differs between versions of the parser, and a

@@ -9,11 +9,11 @@ import itertools
 import struct
 from collections.abc import Callable
 
-from node.scripts.disk import PATH_BYTES_MAX, Denied, Device, Disk, Errno, File, Folder
+from node.scripts.disk import PATH_BYTES_MAX, Denied, Device, Errno, Folder, ScriptDisk, ScriptFile
 from node.scripts.python import BYTE_FUEL, OUTPUT_BYTES_MAX, PIECE_FUEL
 
 
-class Ended(Exception):
+class ScriptEnded(Exception):
     """Ends a run with an exit code. `why` gives the reason, unless the code exited by itself."""
 
     def __init__(self, code: int, why: str = "") -> None:
@@ -22,7 +22,7 @@ class Ended(Exception):
         self.why = why
 
 
-class Host:
+class ScriptHost:
     """The system that one run sees. `burn` charges fuel, and all randomness derives from `seed`.
 
     The caller sets `memory`, the guest's memory, before each system call.
@@ -31,7 +31,9 @@ class Host:
     subject = "module"
     """The word for the guest in error messages."""
 
-    def __init__(self, data: bytes, disk: Disk, burn: Callable[[int], None], seed: bytes) -> None:
+    def __init__(
+        self, data: bytes, disk: ScriptDisk, burn: Callable[[int], None], seed: bytes
+    ) -> None:
         self.memory = memoryview(bytearray())
         self.input = Device(0, bytearray(data))
         self.output = Device(0)
@@ -70,16 +72,18 @@ class Host:
     def _random_bytes(self, size: int) -> bytes:
         return hashlib.shake_128(self._seed + next(self._random_counter).to_bytes(8)).digest(size)
 
-    def _write_file(self, file: File, position: int, piece: memoryview) -> None:
+    def _write_file(self, file: ScriptFile, position: int, piece: memoryview) -> None:
         if file is self.output or file is self.errors:
             if len(file.data) + len(piece) > OUTPUT_BYTES_MAX:
-                raise Ended(1, f"the {self.subject} printed more than {OUTPUT_BYTES_MAX} bytes")
+                raise ScriptEnded(
+                    1, f"the {self.subject} printed more than {OUTPUT_BYTES_MAX} bytes"
+                )
             file.data += piece
         elif len(piece) and not isinstance(file, Device):
             self._resize(file, max(len(file.data), position + len(piece)))
             file.data[position : position + len(piece)] = piece
 
-    def _resize(self, file: File, size: int) -> None:
+    def _resize(self, file: ScriptFile, size: int) -> None:
         before = len(file.data)
         self._disk.resize(file, size)
         self._burn(max(0, len(file.data) - before))

@@ -11,8 +11,8 @@ from node.scripts.compiler import InvalidModule, compile_module, make_engine
 from node.scripts.disk import Denied, Errno
 from node.scripts.forms import NO_REQUEST, ModuleRequest, read_content, read_request, refuse
 from node.scripts.python import MEMORY_BYTES_MAX
-from node.scripts.runs import Refused, Run
-from node.scripts.wasi import SIGNATURES, System
+from node.scripts.runs import ScriptRefused, ScriptRun
+from node.scripts.wasi import SIGNATURES, WasiPreview1
 
 PROGRAM = "program.wasm"
 WASI = "wasi_snapshot_preview1"
@@ -35,7 +35,7 @@ def run(data: bytes) -> bytes:
         return refuse(2, NO_REQUEST, 0)
     try:
         return _Run(request).answer(_get_engine())
-    except Refused as error:
+    except ScriptRefused as error:
         return refuse(2, str(error), 0)
     except InvalidModule as error:
         return refuse(wasm.CANNOT_RUN, f"the module cannot run: {error}", 0)
@@ -76,15 +76,15 @@ def _is_wasi_signature(name: str, kind: object) -> bool:
     return len(parameters) <= PARAMETERS_MAX and set(parameters) <= {"i32", "i64"}
 
 
-class _Run(Run):
-    host: System
+class _Run(ScriptRun):
+    host: WasiPreview1
 
     def __init__(self, request: ModuleRequest) -> None:
         code = read_content(request.module)
-        super().__init__(request, code, wasm.RATE.most, System.subject)
+        super().__init__(request, code, wasm.RATE.most, WasiPreview1.subject)
         self._module = _compile_and_validate(code)
         arguments = (PROGRAM, *request.arguments)
-        self.host = System(arguments, self.pop_input(), self.disk, self.burn, self.seed)
+        self.host = WasiPreview1(arguments, self.pop_input(), self.disk, self.burn, self.seed)
 
     def execute(self) -> int:
         store = self.store

@@ -16,33 +16,33 @@ import wasmtime
 from wasmtime import TrapCode
 
 from econode.formats.script import spell
-from node.scripts.disk import DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
-from node.scripts.forms import Request, read_content, refuse, spell_answer
-from node.scripts.host import Ended, Host
+from node.scripts.disk import DISK_BYTES_MAX, NAMES_MAX, Denied, Errno, ScriptDisk
+from node.scripts.forms import ProgramRequest, read_content, refuse, spell_answer
+from node.scripts.host import ScriptEnded, ScriptHost
 from node.scripts.python import CALL_FUEL, ENDED_BY_SANDBOX, OUT_OF_FUEL, OUTPUT_BYTES_MAX
 from node.scripts.wasm import TRAPPED
 
 DISK_LIMITS = f"all files may have {DISK_BYTES_MAX >> 20} MiB and {NAMES_MAX} names"
 
 
-class Refused(Exception):
+class ScriptRefused(Exception):
     """The request is invalid on every machine, not just on this one."""
 
 
-class Run(abc.ABC):
-    """One run of a script or module. Raises Refused.
+class ScriptRun(abc.ABC):
+    """One run of a script or module. Raises ScriptRefused.
 
     The files and the input are moved out of `request`, so that they are in memory only once. The
     files are put in `folder`. `subject` is the noun for error messages: "script" or "module".
     """
 
-    host: Host
+    host: ScriptHost
     store: wasmtime.Store
 
     def __init__(
-        self, request: Request, code: bytes, fuel_max: int, subject: str, folder: str = ""
+        self, request: ProgramRequest, code: bytes, fuel_max: int, subject: str, folder: str = ""
     ) -> None:
-        self.disk = Disk()
+        self.disk = ScriptDisk()
         self._folder = folder
         self._subject = subject
         self.fuel = self._fuel_left = min(max(request.fuel, 1), fuel_max)
@@ -53,7 +53,7 @@ class Run(abc.ABC):
             except Denied as denied:
                 reason = DISK_LIMITS if denied.errno is Errno.NOSPC else f"E{denied}"
                 message = f"the file {name[:100]!a} cannot be given to a {subject}: {reason}"
-                raise Refused(message) from None
+                raise ScriptRefused(message) from None
         self._input = read_content(request.input)
         request.input = ""
         files = {path: digest.hex() for path, digest in self._input_digests.items()}
@@ -80,7 +80,8 @@ class Run(abc.ABC):
 
     @abc.abstractmethod
     def execute(self) -> int:
-        """Run the code in `store`, and return its exit code. Raises Ended and wasmtime's Trap."""
+        """Run the code in `store`, and return its exit code. Raises ScriptEnded and wasmtime's
+        Trap."""
 
     def get_result_name(self, path: str) -> str | None:
         """The name in the result of a file that the run wrote; None leaves the file out."""
@@ -107,9 +108,9 @@ class Run(abc.ABC):
         """Execute the code; return its exit code, and the reason unless it exited by itself."""
         try:
             return self.execute(), ""
-        except (Ended, wasmtime.Trap) as end:
+        except (ScriptEnded, wasmtime.Trap) as end:
             traceback.clear_frames(end.__traceback__)  # frames hold files in a reference cycle
-            if isinstance(end, Ended):
+            if isinstance(end, ScriptEnded):
                 return (end.code, end.why)
             return self._explain_trap(end.trap_code)
 
@@ -136,7 +137,7 @@ class Run(abc.ABC):
     def burn(self, fuel: int) -> None:
         self._fuel_left -= fuel
         if self._fuel_left < 0:
-            raise Ended(*self._explain_trap(TrapCode.OUT_OF_FUEL))
+            raise ScriptEnded(*self._explain_trap(TrapCode.OUT_OF_FUEL))
 
     def expose_memory(self, memory: wasmtime.Memory) -> None:
         """Lets the host see all of the guest's memory, which grows but never moves."""

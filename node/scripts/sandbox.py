@@ -14,10 +14,10 @@ from node.scripts import python
 from node.scripts.disk import Denied, Device, require_folder
 from node.scripts.engine import load_python
 from node.scripts.forms import NO_REQUEST, ScriptRequest, read_request, refuse
-from node.scripts.host import Ended
+from node.scripts.host import ScriptEnded
 from node.scripts.prepare import get_compiled_path
-from node.scripts.runs import DISK_LIMITS, Refused, Run
-from node.scripts.wasi2 import System
+from node.scripts.runs import DISK_LIMITS, ScriptRefused, ScriptRun
+from node.scripts.wasi2 import WasiPreview2
 
 NS_PER_MS = 1_000_000
 SCRIPT_NAME = "script.py"
@@ -49,7 +49,7 @@ def run(data: bytes) -> bytes:
         script_run = _Run(request)
         engine, _, _ = _load_interpreter()
         return script_run.answer(engine)
-    except Refused as error:
+    except ScriptRefused as error:
         return refuse(2, str(error), 0)
 
 
@@ -68,13 +68,13 @@ def _list_parameter_widths(kind: wasmtime.FuncType) -> list[int]:
     return [int(str(parameter).removeprefix("i")) for parameter in kind.params]
 
 
-class _Run(Run):
-    host: System
+class _Run(ScriptRun):
+    host: WasiPreview2
 
     def __init__(self, request: ScriptRequest) -> None:
         self._source = request.script.encode()
         has_script_file = SCRIPT_NAME in request.files
-        super().__init__(request, self._source, python.RATE.most, System.subject, WORK_FOLDER)
+        super().__init__(request, self._source, python.RATE.most, WasiPreview2.subject, WORK_FOLDER)
         disk = self.disk
         try:
             if not has_script_file:
@@ -82,11 +82,11 @@ class _Run(Run):
             for name in (TEMPORARY_FOLDER, DEVICE_FOLDER):
                 disk.locate(disk.root, f"{name}/.", make_folders=True)
         except Denied as denied:
-            raise Refused(
+            raise ScriptRefused(
                 f"the files leave no place for the script: E{denied}; {DISK_LIMITS}"
             ) from None
         arguments = (SCRIPT_NAME, *request.arguments)
-        host = self.host = System(
+        host = self.host = WasiPreview2(
             arguments, ENVIRONMENT, self.pop_input(), disk, self.burn, self._allocate, self.seed
         )
         devices = require_folder(disk.root.get(DEVICE_FOLDER))
@@ -121,7 +121,7 @@ class _Run(Run):
         with self.calling():
             source = self.host.copy_to_guest(self._source)
         start(store, *source)
-        raise Ended(1, "Python ended without an exit code")
+        raise ScriptEnded(1, "Python ended without an exit code")
 
     def _call(self, interface: str, name: str, bits: Sequence[int], *values: int) -> int | None:
         with self.calling():

@@ -17,14 +17,14 @@ from node.scripts.disk import (
     TRUNCATE,
     Denied,
     Device,
-    Disk,
     Errno,
-    File,
     Folder,
+    ScriptDisk,
+    ScriptFile,
     require_file,
     require_folder,
 )
-from node.scripts.host import Ended, Host
+from node.scripts.host import ScriptEnded, ScriptHost
 from node.scripts.python import PIECE_FUEL
 
 OPEN_MAX = 256
@@ -42,7 +42,7 @@ ALL_RIGHTS = (1 << 30) - 1
 FOLDER_RIGHTS = ALL_RIGHTS & ~(SEEK | WRITE | SET_SIZE)
 TIME_GIVEN = 1
 TIME_NOW = 2
-FILE_TYPES = {Folder: 3, File: 4, Device: 4}
+FILE_TYPES = {Folder: 3, ScriptFile: 4, Device: 4}
 SIGNATURES: dict[str, str] = {}
 """The parameters of each system call, one letter each: `i` is a 32-bit and `I` a 64-bit number."""
 
@@ -59,21 +59,21 @@ def call[F: Callable[..., None]](parameters: str) -> Callable[[F], F]:
 class Opened:
     """The state of an open file descriptor."""
 
-    entry: File | Folder
+    entry: ScriptFile | Folder
     rights: int
     flags: int = 0
     position: int = 0
     inherited: int = ALL_RIGHTS
 
 
-class System(Host):
+class WasiPreview1(ScriptHost):
     """The WASI system calls and open files of one run of a module."""
 
     def __init__(
         self,
         arguments: Sequence[str],
         data: bytes,
-        disk: Disk,
+        disk: ScriptDisk,
         burn: Callable[[int], None],
         seed: bytes = b"",
     ) -> None:
@@ -116,7 +116,7 @@ class System(Host):
 
     @call("i")
     def proc_exit(self, code: int) -> None:
-        raise Ended(code & 0xFF)
+        raise ScriptEnded(code & 0xFF)
 
     @call("ii")
     def random_get(self, out: int, size: int) -> None:
@@ -370,12 +370,14 @@ class System(Host):
         is_wall_clock = clock == 0
         return self._disk.passed_ns + (BEGIN_NS if is_wall_clock else 0)
 
-    def _write_filestat(self, entry: File | Folder, out: int) -> None:
-        size = len(entry.data) if isinstance(entry, File) else 0
+    def _write_filestat(self, entry: ScriptFile | Folder, out: int) -> None:
+        size = len(entry.data) if isinstance(entry, ScriptFile) else 0
         counts = (entry.is_named, size, entry.accessed_ns, entry.modified_ns, entry.modified_ns)
         self._pack(out, "8xQB7x5Q", entry.number, FILE_TYPES[type(entry)], *counts)
 
-    def _set_times(self, entry: File | Folder, accessed: int, modified: int, flags: int) -> None:
+    def _set_times(
+        self, entry: ScriptFile | Folder, accessed: int, modified: int, flags: int
+    ) -> None:
         access_flags = flags & 3
         modify_flags = flags >> 2 & 3
         now = self._disk.tick()
@@ -396,7 +398,7 @@ class System(Host):
             raise Denied(Errno.BADF)
         return self._descriptors[fd]
 
-    def _get_file(self, fd: int, right: int = 0) -> File:
+    def _get_file(self, fd: int, right: int = 0) -> ScriptFile:
         if right & ~self._get_descriptor(fd).rights:
             raise Denied(Errno.BADF)
         return require_file(self._get_descriptor(fd).entry)

@@ -15,14 +15,14 @@ from node.scripts.disk import (
     TICK_NS,
     Denied,
     Device,
-    Disk,
     Errno,
-    File,
     Folder,
+    ScriptDisk,
+    ScriptFile,
     require_file,
     require_folder,
 )
-from node.scripts.host import Ended, Host
+from node.scripts.host import ScriptEnded, ScriptHost
 from node.scripts.python import BYTE_FUEL, PIECE_FUEL
 from node.scripts.runs import DISK_LIMITS
 from node.scripts.wasm import TRAPPED
@@ -31,7 +31,7 @@ OPEN_MAX = 1_024
 READ = 1
 WRITE = 2
 CHANGE_FOLDER = 32
-FILE_TYPES = {Device: 2, Folder: 3, File: 6}
+FILE_TYPES = {Device: 2, Folder: 3, ScriptFile: 6}
 ERROR_CODES = {
     Errno.BADF: 3,
     Errno.MFILE: 6,  # "quota": WASI 0.2 has no code for too many open files
@@ -58,7 +58,7 @@ STAT_LAYOUT = "B7x2Q" + "B7xQI4x" * 3
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class WasiFunction:
     """A WASI function: its method, and how the method's return values reach the guest.
 
     With a `layout` (a `struct` format), they are written to the address in the call's last
@@ -75,7 +75,7 @@ class _Closed(Exception):
     """A stream is at its end."""
 
 
-CALLS: dict[tuple[str, str], Call] = {}
+CALLS: dict[tuple[str, str], WasiFunction] = {}
 """The implemented calls, by interface and function name."""
 
 
@@ -83,7 +83,7 @@ def call[F: Callable[..., Any]](
     interface: str, *names: str, returns: str | None = None, error_at: int = 0
 ) -> Callable[[F], F]:
     def register(method: F) -> F:
-        CALLS.update({(interface, name): Call(method, returns, error_at) for name in names})
+        CALLS.update({(interface, name): WasiFunction(method, returns, error_at) for name in names})
         return method
 
     return register
@@ -98,19 +98,19 @@ def descriptor_call[F: Callable[..., Any]](
 
 @dataclass(slots=True)
 class Descriptor:
-    entry: File | Folder
+    entry: ScriptFile | Folder
     flags: int
 
 
 @dataclass(slots=True)
-class Stream:
-    entry: File
+class WasiStream:
+    entry: ScriptFile
     position: int | None
     """The offset in the file; None if the stream appends."""
 
 
 @dataclass(slots=True)
-class Listing:
+class DirectoryStream:
     folder: Folder
     remaining: list[str]
 
@@ -120,7 +120,7 @@ class Pollable:
     ready_ns: int
 
 
-class System(Host):
+class WasiPreview2(ScriptHost):
     """The WASI system calls and open handles of one run of a script.
 
     `allocate` reserves a number of bytes in the guest's memory, and returns their address.
@@ -133,7 +133,7 @@ class System(Host):
         arguments: Sequence[str],
         environment: Mapping[str, str],
         data: bytes,
-        disk: Disk,
+        disk: ScriptDisk,
         burn: Callable[[int], None],
         allocate: Callable[[int], int],
         seed: bytes,
@@ -142,27 +142,27 @@ class System(Host):
         self._arguments = arguments
         self._environment = environment
         self._allocate = allocate
-        self._handles: dict[int, Descriptor | Stream | Listing | Pollable] = {}
+        self._handles: dict[int, Descriptor | WasiStream | DirectoryStream | Pollable] = {}
         self._handle_numbers = itertools.count(1)
         self._descriptor_count = 0
 
     def serve(self, interface: str, name: str, values: Sequence[int]) -> int | None:
-        """Dispatch one system call of the guest. Raises Ended."""
+        """Dispatch one system call of the guest. Raises ScriptEnded."""
         if name.startswith("[resource-drop]"):
             self._drop(*values)
             return None
         if (function := CALLS.get((interface, name))) is None:
-            raise Ended(1, f"the sandbox has no {interface} for the script")
+            raise ScriptEnded(1, f"the sandbox has no {interface} for the script")
         try:
             if function.layout is None:
                 return function.method(self, *values)
             self._call_and_store(function, function.layout, values[:-1], values[-1])
         except Denied as denied:  # only a guest that has damaged its own memory gets here
-            raise Ended(TRAPPED, f"the script was stopped: E{denied} in {name}") from None
+            raise ScriptEnded(TRAPPED, f"the script was stopped: E{denied} in {name}") from None
         return None
 
     def _call_and_store(
-        self, function: Call, layout: str, arguments: Sequence[int], out: int
+        self, function: WasiFunction, layout: str, arguments: Sequence[int], out: int
     ) -> None:
         if not function.error_at:
             self._pack(out, layout, *function.method(self, *arguments))
@@ -199,7 +199,7 @@ class System(Host):
     @call("wasi:cli/exit", "exit")
     @call("$root", "end")
     def end(self, code: int) -> None:
-        raise Ended(code & 0xFF)
+        raise ScriptEnded(code & 0xFF)
 
     @call("wasi:random/random", "get-random-bytes", returns="2I")
     def get_random_bytes(self, size: int) -> tuple[int, int]:
@@ -253,15 +253,15 @@ class System(Host):
 
     @call("wasi:cli/stdin", "get-stdin")
     def get_stdin(self) -> int:
-        return self._add_handle(Stream(self.input, 0))
+        return self._add_handle(WasiStream(self.input, 0))
 
     @call("wasi:cli/stdout", "get-stdout")
     def get_stdout(self) -> int:
-        return self._add_handle(Stream(self.output, None))
+        return self._add_handle(WasiStream(self.output, None))
 
     @call("wasi:cli/stderr", "get-stderr")
     def get_stderr(self) -> int:
-        return self._add_handle(Stream(self.errors, None))
+        return self._add_handle(WasiStream(self.errors, None))
 
     @call("wasi:cli/terminal-stdin", "get-terminal-stdin", returns="B")
     @call("wasi:cli/terminal-stdout", "get-terminal-stdout", returns="B")
@@ -276,7 +276,7 @@ class System(Host):
 
     @call("wasi:io/streams", "[method]input-stream.read", returns="2I", error_at=4)
     def read_stream(self, handle: int, size: int) -> tuple[int, int]:
-        stream = self._get_resource(handle, Stream)
+        stream = self._get_resource(handle, WasiStream)
         start = stream.position or 0
         if start >= len(stream.entry.data):
             raise _Closed
@@ -293,13 +293,13 @@ class System(Host):
         "wasi:io/streams", "[method]output-stream.blocking-write-and-flush", returns="", error_at=4
     )
     def write_stream(self, handle: int, address: int, size: int) -> None:
-        stream = self._get_resource(handle, Stream)
+        stream = self._get_resource(handle, WasiStream)
         piece = self._view(address, size)
         start = len(stream.entry.data) if stream.position is None else stream.position
         try:
             self._write_file(stream.entry, start, piece)
         except Denied:  # the C library would report any error of a stream as EIO
-            raise Ended(1, f"the script's disk is full: {DISK_LIMITS}") from None
+            raise ScriptEnded(1, f"the script's disk is full: {DISK_LIMITS}") from None
         if stream.position is not None:
             stream.position += size
 
@@ -318,11 +318,11 @@ class System(Host):
 
     @descriptor_call("read-via-stream", returns="I", error_at=4)
     def read_via_stream(self, handle: int, position: int) -> tuple[int]:
-        return (self._add_handle(Stream(self._get_file(handle, READ), position)),)
+        return (self._add_handle(WasiStream(self._get_file(handle, READ), position)),)
 
     @descriptor_call("write-via-stream", "append-via-stream", returns="I", error_at=4)
     def write_via_stream(self, handle: int, position: int | None = None) -> tuple[int]:
-        return (self._add_handle(Stream(self._get_file(handle, WRITE), position)),)
+        return (self._add_handle(WasiStream(self._get_file(handle, WRITE), position)),)
 
     @descriptor_call("read", returns="2I?", error_at=4)
     def read(self, handle: int, size: int, start: int) -> tuple[int, int, bool]:
@@ -350,7 +350,7 @@ class System(Host):
     @descriptor_call("stat", "stat-at", returns=STAT_LAYOUT, error_at=8)
     def stat(self, *arguments: int) -> tuple[int, ...]:
         entry = self._find(*arguments)
-        size = len(entry.data) if type(entry) is File else 0
+        size = len(entry.data) if type(entry) is ScriptFile else 0
         times = (entry.accessed_ns, entry.modified_ns, entry.modified_ns)
         # Each date is an option: 1 for "present", the seconds, and the nanoseconds.
         dates = [part for ns in times for part in (1, *divmod(ns, NS_PER_S))]
@@ -381,7 +381,7 @@ class System(Host):
         """Open a listing of a folder, sorted by name."""
         folder = require_folder(self._find(handle))
         self._burn(PIECE_FUEL * len(folder.entries))
-        return (self._add_handle(Listing(folder, sorted(folder.entries, reverse=True))),)
+        return (self._add_handle(DirectoryStream(folder, sorted(folder.entries, reverse=True))),)
 
     @call(
         "wasi:filesystem/types",
@@ -390,7 +390,7 @@ class System(Host):
         error_at=4,
     )
     def read_entry(self, handle: int) -> tuple[int, ...]:
-        listing = self._get_resource(handle, Listing)
+        listing = self._get_resource(handle, DirectoryStream)
         while listing.remaining:
             if entry := listing.folder.entries.get(name := listing.remaining.pop()):
                 return 1, FILE_TYPES[type(entry)], *self.copy_to_guest(name.encode())
@@ -438,8 +438,8 @@ class System(Host):
 
     # --- helpers ------------------------------------------------------------------------------
 
-    def _add_handle(self, resource: Descriptor | Stream | Listing | Pollable) -> int:
-        if isinstance(resource, Descriptor | Stream):
+    def _add_handle(self, resource: Descriptor | WasiStream | DirectoryStream | Pollable) -> int:
+        if isinstance(resource, Descriptor | WasiStream):
             self._disk.hold(resource.entry)
         if isinstance(resource, Descriptor):
             self._descriptor_count += 1
@@ -449,7 +449,7 @@ class System(Host):
 
     def _drop(self, handle: int) -> None:
         resource = self._handles.pop(handle, None)
-        if isinstance(resource, Descriptor | Stream):
+        if isinstance(resource, Descriptor | WasiStream):
             self._disk.release(resource.entry)
         if isinstance(resource, Descriptor):
             self._descriptor_count -= 1
@@ -459,7 +459,7 @@ class System(Host):
             raise Denied(Errno.FAULT)
         return resource
 
-    def _get_file(self, handle: int, flag: int) -> File:
+    def _get_file(self, handle: int, flag: int) -> ScriptFile:
         opened = self._get_resource(handle, Descriptor)
         file = require_file(opened.entry)
         if not opened.flags & flag:
@@ -470,13 +470,13 @@ class System(Host):
         """Read a path from the guest's memory; return its base folder and the path."""
         return require_folder(self._find(handle)), self._read_path(address, size)
 
-    def _find(self, handle: int, _flags: int = 0, *path: int) -> File | Folder:
+    def _find(self, handle: int, _flags: int = 0, *path: int) -> ScriptFile | Folder:
         """The open file or folder, or the one that a path from there leads to."""
         if path:
             return self._disk.find(*self._read_base_and_path(handle, *path))
         return self._get_resource(handle, Descriptor).entry
 
-    def _read(self, file: File, start: int, size: int) -> tuple[int, int]:
+    def _read(self, file: ScriptFile, start: int, size: int) -> tuple[int, int]:
         with memoryview(file.data)[start : start + size] as piece:
             return self.copy_to_guest(piece)
 

@@ -133,7 +133,7 @@ class AgreedPrices:
             return
         entry.agreed = {**price, **entry.agreed}
         self._entries[seller, work] = entry
-        if len(self._entries) > ENTRIES_MAX:  # one seller's many wares must not push others out
+        if len(self._entries) > ENTRIES_MAX:  # one seller's many products must not push others out
             counts = Counter(key for key, _ in self._entries)
             busiest = counts.most_common(1)[0][0]
             del self._entries[next(key for key in self._entries if key[0] == busiest)]

@@ -8,13 +8,13 @@ from msgspec.structs import replace
 from crdt.direct_reputation import (
     SUMMARY_ADDRESS,
     TALLIES_MAX,
-    Verdict,
+    DirectVerdict,
     WorkTally,
     decode_summary,
     judge_sellers,
 )
 from crdt.directory import Touched
-from crdt.reputation import Masses
+from crdt.reputation import SellerMasses
 from identity.errors import InvalidBytes
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
@@ -29,7 +29,7 @@ class DirectScores:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._verdicts: dict[bytes, Verdict] = {}
+        self._verdicts: dict[bytes, DirectVerdict] = {}
         self._computed_at = float("-inf")
 
     async def load(self) -> None:
@@ -67,21 +67,21 @@ class DirectScores:
             self.own_tallies[seller] = replace(tally, wrong=max(0, tally.wrong - 1))
             self._computed_at = float("-inf")
 
-    def read_verdict(self, seller: bytes) -> Verdict:
-        return self._list_verdicts(_CACHE_SECONDS).get(seller, Verdict())
+    def read_verdict(self, seller: bytes) -> DirectVerdict:
+        return self._list_verdicts(_CACHE_SECONDS).get(seller, DirectVerdict())
 
-    def list_masses(self, age_s_max: float = _CACHE_SECONDS) -> dict[bytes, Masses]:
+    def list_masses(self, age_s_max: float = _CACHE_SECONDS) -> dict[bytes, SellerMasses]:
         """Each seller's weighted rating totals (masses), recomputed if older than `age_s_max`."""
         verdicts = self._list_verdicts(age_s_max)
         return {seller: verdict.masses for seller, verdict in verdicts.items()}
 
-    def _list_verdicts(self, age_s_max: float) -> dict[bytes, Verdict]:
+    def _list_verdicts(self, age_s_max: float) -> dict[bytes, DirectVerdict]:
         if trio.current_time() >= self._computed_at + age_s_max:
             self._verdicts = self._compute()
             self._computed_at = trio.current_time()
         return self._verdicts
 
-    def _compute(self) -> dict[bytes, Verdict]:
+    def _compute(self) -> dict[bytes, DirectVerdict]:
         return judge_sellers(*self.read_summaries(), self._node.key.public, read_clock_ms())
 
     def read_summaries(self) -> tuple[dict[bytes, tuple[WorkTally, ...]], dict[bytes, int]]:

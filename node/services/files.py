@@ -19,7 +19,13 @@ from crdt.facts import WorkRevealed
 from crdt.facts.tasks import FileRef
 from identity import file_sealing
 from identity.errors import InvalidSeal
-from node.network.replication.file_store import FOLDER, Draft, FileStore, digest_file, read_pieces
+from node.network.replication.file_store import (
+    FOLDER,
+    FileDraft,
+    FileStore,
+    digest_file,
+    read_pieces,
+)
 from node.network.replication.file_transfers import HOLDS_AT_ONCE, FileTransfers, FileUnavailable
 from node.network.replication.recipients import RecipientBook
 from node.network.replication.seals import MakeHead
@@ -27,7 +33,7 @@ from node.pbft.listeners import Woken
 from node.place import NodeContext, Place
 from node.service_set import Sample
 from protocols.bounded import put_newest
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks.files.tree import rank_holders
 
 POLL_SECONDS = 5.0
@@ -116,7 +122,7 @@ class Files:
         """Store a file of the owner. Raises NoRoom or OSError."""
         me = self._node.key.public
         with self.store.draft(size, me) as name:
-            draft = Draft(self.store.locate(name))
+            draft = FileDraft(self.store.locate(name))
             await _receive(draft, pieces, size)
             if sealed:
                 return await self.keep(self.store.locate(name), me, self._node.seals.make_file_head)
@@ -136,7 +142,7 @@ class Files:
             with self.store.draft(
                 file_sealing.compute_sealed_size(status.st_size), sponsor
             ) as name:
-                draft = Draft(self.store.locate(name))
+                draft = FileDraft(self.store.locate(name))
                 file = await trio.to_thread.run_sync(
                     _copy, draft, source, status.st_size, make_head
                 )
@@ -154,7 +160,7 @@ class Files:
             if self.store.find(copy) is None or not self.store.entries[copy].is_private:
                 self.store.remove(copy)
                 with self.store.draft(copy.size, b"") as name:
-                    draft = Draft(self.store.locate(name))
+                    draft = FileDraft(self.store.locate(name))
                     content = read_sealed(self.store.locate(file), file.size, key)
                     await trio.to_thread.run_sync(draft.write, content)
                     await trio.to_thread.run_sync(draft.finish)
@@ -272,7 +278,7 @@ class FileReplicator(Woken):
         self._files_to_send: set[FileRef] = set()
         self._active_sends = 0
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         me = self._place.node.key.public
         if not self.returned:
             return
@@ -331,7 +337,7 @@ def read_sealed(path: Path, size: int, key: bytes) -> Iterator[bytes]:
         yield from file_sealing.decrypt_segments(key, size, pieces)
 
 
-async def _receive(draft: Draft, pieces: AsyncIterable[bytes], size: int) -> None:
+async def _receive(draft: FileDraft, pieces: AsyncIterable[bytes], size: int) -> None:
     """Write an upload in a thread while its next part is received. Raises OSError, or the error of
     `pieces`."""
     send, receive = trio.open_memory_channel[list[bytes]](0)
@@ -359,7 +365,7 @@ async def _receive(draft: Draft, pieces: AsyncIterable[bytes], size: int) -> Non
         raise group.exceptions[0] from None
 
 
-def _copy(draft: Draft, source: BinaryIO, size: int, make_head: MakeHead | None) -> FileRef:
+def _copy(draft: FileDraft, source: BinaryIO, size: int, make_head: MakeHead | None) -> FileRef:
     """Copy `size` bytes into the draft, encrypted if `make_head` is given.
 
     No more is read than was reserved, because a run may still be writing to its file.

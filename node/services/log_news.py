@@ -5,7 +5,7 @@ from collections import deque
 import trio
 
 from node.place import Place
-from protocols.step import Certified, Executed
+from protocols.step import BatchToStore, Certified
 
 SETTLE_SECONDS_MAX = 1.0
 RECENT_BATCHES_MAX = 4
@@ -16,18 +16,18 @@ class LogNews:
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self._recent: deque[Executed] = deque(maxlen=RECENT_BATCHES_MAX)
+        self._recent: deque[BatchToStore] = deque(maxlen=RECENT_BATCHES_MAX)
         self._executed = trio.Event()
         self._certified = trio.Event()
         self._certified_position = place.seat.core.heads.certified
         place.node.driver.add_listener(place.id, self)
 
     @property
-    def last(self) -> Executed | None:
+    def last(self) -> BatchToStore | None:
         """The newest batch, if this process has executed it."""
         return self._recent[-1] if self._recent else None
 
-    def list_recent(self, position: int, limit: int) -> list[Executed]:
+    def list_recent(self, position: int, limit: int) -> list[BatchToStore]:
         """Up to `limit` batches from `position` on, if that batch is still cached; else [].
 
         The cache of the newest batches spares a caller that follows the log the wait for the
@@ -36,7 +36,7 @@ class LogNews:
         later = [batch for batch in self._recent if batch.position >= position]
         return later[:limit] if later and later[0].position == position else []
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         self._recent.append(executed)
         self._wake_waiters()
 

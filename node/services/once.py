@@ -18,7 +18,7 @@ import trio
 from crdt.facts import decode_fact
 from node.grants import purse
 from node.ledger.operations import find_operation, has_gap
-from node.pbft.account import Ordered, find_rejected
+from node.pbft.account import SubmittedOperation, find_rejected
 from node.pbft.payer import find_own
 from node.pbft.waiters import await_committee
 from node.place import Place
@@ -43,7 +43,7 @@ class Begun(msgspec.Struct, frozen=True, array_like=True):
     index: int = 0
 
 
-class Asked:
+class RequestTracker:
     """Tracks one API request with an idempotency key, so that a retry does not repeat what an
     earlier attempt did.
 
@@ -59,24 +59,24 @@ class Asked:
         self.is_known = begun is None
         self._save = note
 
-    async def note(self, place: Place, ordered: Ordered, index: int = 0) -> None:
+    async def note(self, place: Place, ordered: SubmittedOperation, index: int = 0) -> None:
         """Store the signed operation durably under the request's key. It may be sent after that."""
         self.begun = Begun(place.id, place.chain.get_position(), ordered.request.data, index)
         self.is_known = True
         await self._save(self.begun)
 
 
-ASKED: ContextVar[Asked | None] = ContextVar("asked", default=None)
+ASKED: ContextVar[RequestTracker | None] = ContextVar("asked", default=None)
 """The API request that the running task serves; None if it has no idempotency key."""
 
 
-async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) -> Ordered:
+async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) -> SubmittedOperation:
     """Sign and submit an operation. For a repeated API request, return the operation of its earlier
     attempt instead. `keep` is awaited with a newly signed operation before it is sent.
     """
     savers = [save for save in (_find_saver(place), keep) if save]
 
-    async def save_all(ordered: Ordered) -> None:
+    async def save_all(ordered: SubmittedOperation) -> None:
         for save in savers:
             await save(ordered)
 
@@ -86,7 +86,7 @@ async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) ->
         return await purse.submit(place, body, save_all if savers else None)
 
 
-async def pay(place: Place, transfer: Transfer) -> Ordered:
+async def pay(place: Place, transfer: Transfer) -> SubmittedOperation:
     """`submit` for a transfer, which shares one operation with other waiting transfers."""
     with await_committee():
         if earlier := await recall_earlier_attempt(place):
@@ -94,7 +94,7 @@ async def pay(place: Place, transfer: Transfer) -> Ordered:
         return await place.payer.pay(transfer, _find_saver(place))
 
 
-async def recall_earlier_attempt(place: Place) -> Ordered | None:
+async def recall_earlier_attempt(place: Place) -> SubmittedOperation | None:
     """The executed operation of an earlier attempt at the running request; it is given once."""
     api_request = ASKED.get()
     if (
@@ -161,14 +161,14 @@ def take_begun() -> bytes | None:
     return hashlib.sha256(api_request.begun.statement).digest()
 
 
-async def note(place: Place, ordered: Ordered) -> None:
+async def note(place: Place, ordered: SubmittedOperation) -> None:
     """Store a prepared operation under the present request's key, before it is sent."""
     api_request = ASKED.get()
     if api_request is not None:
         await api_request.note(place, ordered)
 
 
-async def recall(place: Place, begun: Begun) -> Ordered | None:
+async def recall(place: Place, begun: Begun) -> SubmittedOperation | None:
     """Resend a stored operation, and return it once executed; None if it never will be.
 
     Raises Problem if this node lacks that part of the log.
@@ -187,7 +187,7 @@ async def recall(place: Place, begun: Begun) -> Ordered | None:
         return None
     ledger = place.node.ledger
     (batch,) = await ledger.read_batches(place.id, position, count_max=1, bytes_max=1)
-    ordered = Ordered(request)
+    ordered = SubmittedOperation(request)
     facts = tuple(map(decode_fact, batch.entry.items))
     ordered.settle(batch.position, facts, find_rejected(facts).get(request.digest))
     return ordered

@@ -8,7 +8,7 @@ import trio
 
 from crdt.facts import Fact
 from node.grants.purse import ASKER, Keep
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.pbft.waiters import await_committee
 from node.place import Place
 from node.problem import Problem
@@ -23,7 +23,7 @@ from node.services.trading import (
     may_lack_own_operations,
 )
 from protocols.ledger.operations.operation import AnyBody, Transfer
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 RESTORED_WAIT_SECONDS = 25.0
 
@@ -33,13 +33,13 @@ def explained() -> Iterator[None]:
     """Turn a refusal by the committee's rules, checked locally in the block, into a Problem."""
     try:
         yield
-    except Refused as refused:
+    except OperationRefused as refused:
         raise explain_reason(refused.reason) from None
 
 
 async def order(
     place: Place, body: AnyBody, *, is_last: bool = False, keep: Keep | None = None
-) -> Ordered:
+) -> SubmittedOperation:
     """Submit an operation and wait until it is executed. Raises Problem if it is rejected.
 
     `is_last` says that the API request does nothing after this but respond.
@@ -62,7 +62,7 @@ async def finish_earlier_attempt(place: Place) -> bool:
     return earlier is not None
 
 
-async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
+async def order_transfer(place: Place, transfer: Transfer) -> SubmittedOperation:
     """Like `order` for a transfer, which shares one operation with other waiting transfers.
 
     It gets an operation of its own if the committee's version of the rules cannot combine
@@ -100,7 +100,7 @@ async def order_fact(place: Place, body: AnyBody, is_told: Callable[[Fact], bool
     return tell_fact(await order(place, body), is_told)
 
 
-def tell_fact(ordered: Ordered, is_told: Callable[[Fact], bool]) -> Executed:
+def tell_fact(ordered: SubmittedOperation, is_told: Callable[[Fact], bool]) -> Executed:
     """Describe an executed operation by the last of its facts that `is_told` selects."""
     selected = [fact for fact in ordered.facts if is_told(fact)]
     return Executed(
@@ -110,7 +110,9 @@ def tell_fact(ordered: Ordered, is_told: Callable[[Fact], bool]) -> Executed:
     )
 
 
-async def finish(place: Place, ordered: Ordered, *, must_flush: bool = True) -> Ordered:
+async def finish(
+    place: Place, ordered: SubmittedOperation, *, must_flush: bool = True
+) -> SubmittedOperation:
     """Wait until a submitted operation is executed. Raises Problem if it is rejected."""
     try:
         await ordered.wait()

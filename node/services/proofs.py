@@ -11,7 +11,7 @@ from identity.errors import EconodeError
 from node.ledger.audit import prove as ledger_prove
 from node.ledger.audit.formed_proofs import prove_formed
 from node.ledger.audit.light_files import describe
-from node.ledger.audit.proven import About, Proven, ProvenItem, Trust, make_document
+from node.ledger.audit.proven import About, Proven, ProvenItem, TrustRoots, make_document
 from node.problem import Problem
 from node.schemas.proofs import ProofChecked
 from protocols.genesis import Genesis
@@ -36,7 +36,7 @@ class ProofService:
         self._wait_certified = settle
         self._network = genesis.compute_network_id()
         self._anchor = make_anchor(genesis)
-        self._trust = Trust(genesis, self._anchor)
+        self._trust = TrustRoots(genesis, self._anchor)
 
     async def of_task(self, committee: bytes, prefix: str) -> bytes:
         """The proof of how a task ended, as `econode ledger prove` writes it.

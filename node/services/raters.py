@@ -14,7 +14,7 @@ RATERS_MAX = 128
 _UNPUBLISHED = "this node's ratings of sellers are not published"
 
 
-def list_raters(node: NodeContext, address: directory.Place) -> dict[bytes, int]:
+def list_raters(node: NodeContext, address: directory.DataAddress) -> dict[bytes, int]:
     """The credits of each account in good standing that publishes at `address`, and this node's."""
     state, published = node.main.chain.state, node.logs.directory
 
@@ -30,7 +30,7 @@ def list_raters(node: NodeContext, address: directory.Place) -> dict[bytes, int]
     return {rater: count_credits(rater) for rater in (*raters, node.key.public)}
 
 
-async def publish_ratings(node: NodeContext, address: directory.Place, value: bytes) -> str:
+async def publish_ratings(node: NodeContext, address: directory.DataAddress, value: bytes) -> str:
     """Write `value` to this node's log. Returns a warning for the owner if that fails."""
     if not node.logs.directory.has_room(node.key.public, address, len(value)):
         return f"{_UNPUBLISHED}: its data is full; see `econode data --help`"

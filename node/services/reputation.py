@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from crdt.explain import Explanation, Period, Reason, find_score
+from crdt.explain import RatingPeriod, ScoreExplainer, ScoreReason, find_score
 from crdt.facts import Fact, Snapshot, decode_fact
 from identity.keys import compute_peer_id
 from node.ledger.ledger import Ledger
@@ -34,7 +34,9 @@ class Explainer:
         self._ledger = ledger
         self._committee = committee
 
-    async def explain(self, agent: bytes, snapshots: int) -> tuple[int, bool, tuple[Period, ...]]:
+    async def explain(
+        self, agent: bytes, snapshots: int
+    ) -> tuple[int, bool, tuple[RatingPeriod, ...]]:
         """Explain the score of the seller `agent` over the newest `snapshots` snapshots.
 
         Returns the last log position, whether the periods begin at the genesis, and the periods.
@@ -63,7 +65,7 @@ class Explainer:
         baseline: Snapshot | None = None
         if not is_from_genesis:
             after, baseline = newest_snapshots.pop(0)
-        explanation = Explanation(agent, baseline)
+        explanation = ScoreExplainer(agent, baseline)
         facts = [
             (location, fact) async for location, fact in self._read_facts(after, last_position)
         ]
@@ -133,7 +135,7 @@ class Explainer:
                 location = (rows[-1].position, rows[-1].item) if has_more else None
 
 
-def describe_period(period: Period) -> ScorePeriod:
+def describe_period(period: RatingPeriod) -> ScorePeriod:
     return ScorePeriod(
         snapshot=period.number,
         position=period.position,
@@ -153,7 +155,7 @@ def describe_period(period: Period) -> ScorePeriod:
     )
 
 
-def _describe_reason(reason: Reason) -> ScoreReceipt:
+def _describe_reason(reason: ScoreReason) -> ScoreReceipt:
     rating = reason.rating
     return ScoreReceipt(
         task=None if rating.task is None else rating.task.hex(),

@@ -32,8 +32,8 @@ from protocols.bounded import put_newest
 from protocols.ledger.operations.operation import OpenTasks
 from protocols.ledger.task_model import Task
 from protocols.network.blob_messages import BlobOffer
-from protocols.pbft.pool import Request
-from protocols.step import Executed, Transferred
+from protocols.pbft.pool import VerifiedOperation
+from protocols.step import BatchToStore, Transferred
 
 _EXPIRE_SECONDS = 86_400.0
 _FOLLOWED_MAX = 65_536
@@ -110,7 +110,7 @@ class TaskRecorder(Woken):
     def on_transferred(self, transferred: Transferred) -> None:
         self._record_open_tasks()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         facts: list[Fact] = executed.find(*_FOLLOWED_FACTS)
         for fact in facts:
             self._record(fact)
@@ -201,7 +201,7 @@ class TaskRecorder(Woken):
                     parties += [task.requester] if task else []
                 self._book.note((fact.output, party) for party in parties)
 
-    def _may_order(self, request: Request, peer: bytes) -> bool:
+    def _may_order(self, request: VerifiedOperation, peer: bytes) -> bool:
         """Whether the buyer has shown all that its tasks name; if not, ask it for the rest.
 
         A buyer sends a dropped operation again. Another member has judged what it passes on, and

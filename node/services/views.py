@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager
 import trio
 from msgspec.structs import astuple
 
-from crdt.directory import Offer, Query, Standing
+from crdt.directory import CommitteeStanding, PublishedCard, Query
 from crdt.log import compute_root
 from crdt.reputation import compute_weight
 from identity import schema
@@ -156,13 +156,13 @@ class ViewsService:
         """Subscribe to the Yjs document of the views: a snapshot first, then its updates."""
         return self._place.views.watch()
 
-    def _get_standing(self, agent: bytes) -> Standing:
+    def _get_standing(self, agent: bytes) -> CommitteeStanding:
         state = self._place.chain.state
         score_ppm = state.reputation.score_ppm(agent)
         bond = state.get_standing_bond(agent)
-        return Standing(score_ppm, bond, state.is_banned(agent))
+        return CommitteeStanding(score_ppm, bond, state.is_banned(agent))
 
-    def _describe_card(self, offer: Offer, standing: Standing) -> service.Card:
+    def _describe_card(self, offer: PublishedCard, standing: CommitteeStanding) -> service.Card:
         directory = self._node.logs.directory
         card = offer.card
         is_valid = directory.is_good(offer, read_clock_ms())

@@ -12,8 +12,8 @@ import trio
 
 from identity.keys import parse_peer_id
 from identity.schema import Key
-from node.feature import Cut
-from node.home.config_sharing import Sharing
+from node.feature import HistoryCut
+from node.home.config_sharing import SharingConfig
 from node.machine.beat import await_beat
 from node.machine.json_files import read_json, write_json
 from node.place import NodeContext
@@ -37,7 +37,7 @@ class _File(msgspec.Struct, frozen=True):
     payers: Annotated[list[tuple[Key, Key | None]], msgspec.Meta(max_length=2 * ACCOUNTS_MAX)]
 
 
-class Blocking(InviterBook):
+class AccountBlocks(InviterBook):
     """Tells whether this node's owner has blocked an account, and records accounts' inviters."""
 
     def __init__(self, node: NodeContext) -> None:
@@ -81,7 +81,7 @@ class Blocking(InviterBook):
             chain.append(payer)
         return chain
 
-    def configure(self, settings: Sharing) -> None:
+    def configure(self, settings: SharingConfig) -> None:
         self._blocked_with_invited = frozenset(map(parse_peer_id, settings.blocked_with_invited))
         self._blocked = self._blocked_with_invited.union(map(parse_peer_id, settings.blocked))
 
@@ -116,7 +116,7 @@ class Blocking(InviterBook):
         except Problem as problem:
             self._warning = f"{problem.detail}; it will be written again, but {_LOSS}"
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Forget the inviters of lost accounts: in the other history somebody else may pay them."""
         if not (cut.is_main and cut.is_exact):
             return  # an earlier state lacks accounts whose inviters could not be traced again

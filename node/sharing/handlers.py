@@ -6,7 +6,7 @@ from fastapi import Query, Request, Response
 
 from econode.schemas.peers import Reader, ReaderList, RefusedPrice, Trusted
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.api.bodies import answer, parse
 from node.api.handlers.base import Handlers, handles
 from node.schemas.peer_ids import read_peer_id
@@ -14,7 +14,7 @@ from node.services.agreed_prices import AgreedPrices
 from node.services.readers import Readers
 from node.sharing import routes
 from node.sharing.schemas import PauseOrder
-from node.sharing.service import Sharing
+from node.sharing.service import SharingService
 
 _Allow = Annotated[
     str | None,
@@ -54,13 +54,13 @@ class SharingHandlers(Handlers):
                 services[Readers].decide(read_peer_id(peer, field), field == "allow")
         if accept_price is not None:
             services[AgreedPrices].accept(read_peer_id(accept_price, "accept_price"), work)
-        await services[Sharing].reload()
-        return answer(services[Sharing].describe())
+        await services[SharingService].reload()
+        return answer(services[SharingService].describe())
 
     @handles(routes.PAUSE)
     async def _pause(self, request: Request) -> Response:
         """Pause or resume all that this node sells, as `econode share pause` and `resume` do."""
-        sharing = self._node.services[Sharing]
+        sharing = self._node.services[SharingService]
         await sharing.set_pause(parse(await request.body(), PauseOrder))
         return answer(sharing.describe())
 
@@ -74,4 +74,4 @@ class SharingHandlers(Handlers):
         refused = services[AgreedPrices].list_refused()
         prices = tuple(RefusedPrice(compute_peer_id(seller), work) for seller, work in refused)
         listing = ReaderList(readers.everybody, tuple(accounts))
-        return answer(Trusted(services[Offers].sharing.trusted, listing, prices))
+        return answer(Trusted(services[SoldCapabilities].sharing.trusted, listing, prices))

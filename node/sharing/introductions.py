@@ -1,7 +1,7 @@
 """Puts the owner's partners on the list of who may read its work, without a question.
 
 An inviter pays the account of its invitation, and that pays the newcomer. So each side finds the
-other among the first payers that `Blocking` records.
+other among the first payers that `AccountBlocks` records.
 """
 
 from contextlib import suppress
@@ -27,7 +27,7 @@ class Introductions:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._readers = node.services[Readers]
-        self._blocking = node.services[blocking.Blocking]
+        self._blocking = node.services[blocking.AccountBlocks]
         self._has_run_before = (node.home.path / blocking.FILE).exists()
         self._accounts_seen = -1
         self._readers.catch_up = self._catch_up

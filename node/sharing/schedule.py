@@ -4,13 +4,13 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
-from node.home.config_sharing import Sharing
+from node.home.config_sharing import SharingConfig
 from node.machine.local_time import tell_clock
 
 SUPPLIES = Path("/sys/class/power_supply")
 
 
-def find_absence(settings: Sharing, now: datetime, is_on_battery: bool) -> str:
+def find_absence(settings: SharingConfig, now: datetime, is_on_battery: bool) -> str:
     """Return the reason why this machine sells no work at the local time `now`, such as "paused",
     or an empty string if it may sell.
     """
@@ -23,7 +23,7 @@ def find_absence(settings: Sharing, now: datetime, is_on_battery: bool) -> str:
     return "on battery" if is_on_battery and not settings.on_battery else ""
 
 
-def is_paused(settings: Sharing, now: datetime) -> bool:
+def is_paused(settings: SharingConfig, now: datetime) -> bool:
     return settings.paused and (not settings.resume_at or now.timestamp() < settings.resume_at)
 
 

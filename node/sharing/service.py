@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from econode.schemas.peers import Reason
 from econode.schemas.sharing import SharingState
 from identity.keys import parse_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.lone_seller import add_accepted_native
 from node.agents.work.guests import Visit
 from node.agents.work.limits import count_workers
@@ -31,7 +31,7 @@ from node.problem import Problem
 from node.services.avoided import AvoidanceListener
 from node.services.readers import Readers
 from node.sharing import unconfirmed
-from node.sharing.blocking import Blocking
+from node.sharing.blocking import AccountBlocks
 from node.sharing.schedule import find_absence, is_paused, read_on_battery
 from node.sharing.schemas import PauseOrder
 
@@ -54,22 +54,22 @@ _SWITCHES = (
 _AGENT_KEYS = ("workers", "cores", "memory_bytes")
 
 
-class Sharing(RosterListener):
+class SharingService(RosterListener):
     """Keeps this node's offers, and the tasks that it runs for others, within the owner's current
     settings.
     """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
-        self._blocking = node.services[Blocking]
+        self._offers = node.services[SoldCapabilities]
+        self._blocking = node.services[AccountBlocks]
         self._guests = node.executor.guests
         self._settings = node.config
         self._stored: Config | None = None
         """config.toml as it was last read. It shows which keys have changed at a reload, so that a
         value given as a flag of `econode start` stays in force until its key is edited.
         """
-        self._applied: config_sharing.Sharing | None = None
+        self._applied: config_sharing.SharingConfig | None = None
         self._is_on_battery = False
         self._lock = trio.Lock()
         self._offers.is_blocked = self._blocking.is_blocked

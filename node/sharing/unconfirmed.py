@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from identity.keys import compute_peer_id
 from node.home.config import Config
 from node.home.config_file import load_config
-from node.home.config_sharing import GRANT_KEYS, Sharing
+from node.home.config_sharing import GRANT_KEYS, SharingConfig
 from node.home.folder import Home
 from node.home.names import is_peer_id
 from node.membership.machines.file import FILE as MACHINES_FILE
@@ -34,7 +34,7 @@ def mark_unconfirmed(home: Home) -> None:
         home.unconfirmed_path.touch(mode=0o600)
 
 
-def suspend_rights(config: Config, sharing: Sharing, me: bytes) -> Sharing:
+def suspend_rights(config: Config, sharing: SharingConfig, me: bytes) -> SharingConfig:
     """Take all rights from `sharing`, and block their holders.
 
     A holder may have been blocked since the backup, and one with free work expects no bill.
@@ -51,7 +51,7 @@ def list_named_buyers(config: Config, me: bytes) -> set[str]:
     return named - {compute_peer_id(me)}
 
 
-def _list_holders(config: Config, sharing: Sharing, me: bytes) -> set[str]:
+def _list_holders(config: Config, sharing: SharingConfig, me: bytes) -> set[str]:
     entries = (entry for key in _RIGHT_KEYS for entry in getattr(sharing, key))
     holders = (entry.partition(":")[0] for entry in entries)
     return list_named_buyers(config, me).union(filter(is_peer_id, holders))

@@ -17,13 +17,13 @@ from node.place import Place
 from node.problem import Problem
 from node.services.agreed_prices import FUNCTIONS, AgreedPrices, Price, name_capability
 from node.services.readers import Readers, suggest_allowing
-from node.tasks.capability_names import Chosen
+from node.tasks.capability_names import ChosenCapability
 from protocols.agents.price_list import make_rates
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO
 from protocols.ledger.eligibility import list_eligible
-from protocols.step import Executed
-from protocols.tasks.quotes import Seller, Supply
+from protocols.step import BatchToStore
+from protocols.tasks.quotes import QuotedSeller, SellerSupply
 
 _QUOTED_MAX = 4_096
 
@@ -64,7 +64,9 @@ class TaskAgreements(Woken):
         room = max(0, AVOIDED_MAX // 2 - len(named | (offering & unlisted)))
         return _avoid(terms, [*(offering & unlisted), *sorted(unlisted - offering)[:room]])
 
-    def exclude_dear(self, chosen: Chosen, terms: TaskTerms, supply: Supply) -> TaskTerms:
+    def exclude_dear(
+        self, chosen: ChosenCapability, terms: TaskTerms, supply: SellerSupply
+    ) -> TaskTerms:
         """Have a task avoid those whose prices take a new yes. Raises Problem if it needs them."""
         work = self._name_work(chosen)
         prices = {seller.key: _read_price(seller) for seller in supply.sellers}
@@ -77,12 +79,12 @@ class TaskAgreements(Woken):
             self._prices.check(dear[0], work, prices[dear[0]])
         return narrower
 
-    def note_order(self, chosen: Chosen, supply: Supply) -> None:
+    def note_order(self, chosen: ChosenCapability, supply: SellerSupply) -> None:
         for seller in supply.sellers:
             quote = self._name_work(chosen), _read_price(seller)
             put_newest(self._quoted, (chosen.id, seller.key), quote, _QUOTED_MAX)
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(Awarded, VerifiersDrawn) if self._quoted else ():
             assert isinstance(fact, Awarded | VerifiersDrawn)
             task = self._place.chain.state.get_task(fact.task)
@@ -97,7 +99,7 @@ class TaskAgreements(Woken):
             self._functions.add(capability)
         return capability in self._functions
 
-    def _name_work(self, chosen: Chosen) -> str:
+    def _name_work(self, chosen: ChosenCapability) -> str:
         is_functions = self._is_functions(chosen.id, chosen.name)
         return FUNCTIONS if is_functions else name_capability(chosen.name)
 
@@ -108,7 +110,7 @@ def _avoid(terms: TaskTerms, sellers: Collection[bytes]) -> TaskTerms:
     return replace(terms, avoid=tuple(sorted({*(terms.avoid or ()), *sellers})))
 
 
-def _read_price(seller: Seller) -> Price:
+def _read_price(seller: QuotedSeller) -> Price:
     if (cost := seller.cost) is None:
         return {"call": seller.hint * MICRO} if seller.hint else {}
     rates = make_rates(cost)

@@ -40,7 +40,7 @@ OffersBySeller = Mapping[bytes, Sequence[OfferedCapability]]
 
 
 @dataclass(frozen=True, slots=True)
-class Chosen:
+class ChosenCapability:
     """The capability (a kind of task that nodes offer) that a user's name for it resolved to.
 
     `note` explains the choice if the name was ambiguous.
@@ -77,7 +77,7 @@ def choose_capability(
     verification: Verification | None = None,
     buyer: bytes = b"",
     offers: OffersBySeller | None = None,
-) -> Chosen:
+) -> ChosenCapability:
     """Find the capability that sellers now offer as `named`: NAME, NAME@VERSION or an id in hex.
 
     Only offers with the given `verification` count, if one is given. `buyer` does not count as a
@@ -107,14 +107,14 @@ def choose_capability(
     tolerance = None if item.tolerance is UNSET else item.tolerance / TOLERANCE_ONE
     form = item.answers or None
     ids = tuple(claim.item.id for claim in rivals)
-    return Chosen(
+    return ChosenCapability(
         item.id, item.verification, note, form, tolerance, bool(item.files), item.name, group, ids
     )
 
 
 def name_group(item: OfferedCapability) -> str:
-    """The `Chosen.group` of an offer; empty if it competes only with offers of its id. A command
-    with files declares its parameters, which another description need not share."""
+    """The `ChosenCapability.group` of an offer; empty if it competes only with offers of its id. A
+    command with files declares its parameters, which another description need not share."""
     is_judged_by_buyer = WAYS[item.verification].is_unchecked and item.name != ACCEPTED_CAPABILITY
     return f"{item.name}@{item.version}" if is_judged_by_buyer and not item.files else ""
 

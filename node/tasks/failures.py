@@ -15,7 +15,7 @@ from crdt.tasks import REJECTED, TaskRow, find_failure_code
 from econode.formats import failure_codes
 from identity.keys import compute_peer_id
 from identity.schema import U63_MAX
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.ledger.history import read_task_facts
 from node.logger.lines import escape
 from node.network.replication.task_logs import ReportUnavailable
@@ -23,7 +23,7 @@ from node.pbft.listeners import Woken
 from node.place import Place
 from node.tasks.run_reports import RunReports
 from protocols.bounded import put_newest
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks.task_logs import RunReport
 
 CACHED_TASKS_MAX = 4_096
@@ -56,7 +56,7 @@ _POSSIBLE_RUN_FAILURE_CODES = _RUN_FAILURE_CODES | {
 """The failure codes for which it is worth looking in the log for a failed run, which may be the
 real cause.
 """
-_LIMITS = frozenset(limit.name for limit in fields(Limits))
+_LIMITS = frozenset(limit.name for limit in fields(CallLimits))
 _CORRECT_INPUT = "correct the input"
 _SEE_LOGS = "`econode task logs TASK` shows its standard error"
 _REMEDIES = {
@@ -89,7 +89,7 @@ class _Cause:
     word: str
 
 
-class Failures(Woken):
+class FailureInquiries(Woken):
     """Asks other nodes, in the background, why they failed to run this node's tasks, and keeps
     their explanations for the user.
 
@@ -110,7 +110,7 @@ class Failures(Woken):
         self._unreachable: dict[bytes, tuple[float, str]] = {}
         """By unreachable node: the time until which it is not asked, and why."""
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(WorkFailed, TaskEnded):
             if not isinstance(fact, TaskEnded) or fact.outcome == "failed":
                 put_newest(self._todo, fact.task, None, CACHED_TASKS_MAX)

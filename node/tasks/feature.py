@@ -5,7 +5,7 @@ results, keep unread results and explain failures."""
 from node.feature import Feature
 from node.network.replication.task_logs import TaskLogs
 from node.tasks.agreements import TaskAgreements
-from node.tasks.failures import Failures
+from node.tasks.failures import FailureInquiries
 from node.tasks.follow_ups import FollowUps
 from node.tasks.handlers import TaskHandlers
 from node.tasks.hurrier import Hurrier
@@ -41,7 +41,7 @@ FEATURE = Feature(
         FollowUps,
         TaskPlanner,
         OpenedTasks,
-        lambda place: Failures(place, place.services[RunReports]),
+        lambda place: FailureInquiries(place, place.services[RunReports]),
     ),
     messages={WantTaskLog: TaskLogs, GiveTaskLog: TaskLogs},
     databases=(UNREAD_FILE,),

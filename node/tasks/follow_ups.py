@@ -45,7 +45,7 @@ from protocols.calls.rates import MICRO
 from protocols.calls.routing import compute_retry_price_max
 from protocols.ledger.operations.tasks import CancelTask
 from protocols.ledger.task_model import Task
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 logger = logging.getLogger("econode.agent")
 
@@ -65,7 +65,7 @@ class FollowUps(Woken):
         """The tasks whose end or cancellation is being handled."""
         self._concluded = trio.lowlevel.ParkingLot()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if any(fact.task.hex() in self._book.open_tasks for fact in executed.find(TaskEnded)):
             self._news.set()
 

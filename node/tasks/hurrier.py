@@ -4,7 +4,7 @@ This is hedging, which the code calls "hurrying". A run is slow by comparison wi
 earlier tasks of its capability.
 
 The copy is an ordinary task with the same input. Once one of the two has a result, the other is
-needless and is cancelled. An `CopyBudget` limits copies to about a tenth of the watched tasks. A
+needless and is cancelled. A `CopyBudget` limits copies to about a tenth of the watched tasks. A
 task in the stage "lease" is being run. An `Asker` is the API token of a request.
 """
 
@@ -22,7 +22,7 @@ from node.grants.costs import list_parts
 from node.grants.makers import check_tasks
 from node.grants.purse import ASKER, Asker
 from node.logger.lines import about
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.pbft.listeners import Woken
 from node.place import Place
 from node.services.avoided import exclude_avoided
@@ -37,7 +37,7 @@ from protocols.ledger.operations.operation import OpenTasks, TaskSpec
 from protocols.ledger.operations.tasks import CancelTask
 from protocols.ledger.task_model import Task, compute_task_id
 from protocols.ledger.task_terms import check_terms
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks.forecast import copies
 
 logger = logging.getLogger("econode.agent")
@@ -94,7 +94,7 @@ class Hurrier(Woken):
             notes.add("second copies begin once 20 tasks of this kind have ended")
         return Hurried(len(tasks), tuple(sorted(filter(None, notes))))
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if not (self._watched or self._active_races):
             return
         for fact in executed.find(Awarded, TaskEnded):
@@ -174,7 +174,7 @@ class Hurrier(Woken):
         finally:
             self._active_races -= 1
 
-    async def _open_copy(self, original: bytes, body: OpenTasks) -> Ordered:
+    async def _open_copy(self, original: bytes, body: OpenTasks) -> SubmittedOperation:
         place = self._place
         jobs = self._place.services[Jobs]
         if (job_entry := jobs.settling.tasks.get(original.hex())) is None:

@@ -19,7 +19,7 @@ from node.pbft.listeners import Woken
 from node.place import Place
 from protocols.ledger.operations.operation import ITEMS_MAX
 from protocols.ledger.operations.tasks import GiveKeys, TaskKey
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks.keys import WantedKey, list_wanted_keys
 
 logger = logging.getLogger("econode.key_giver")
@@ -38,7 +38,7 @@ class KeyGiver(Woken):
         super().__init__()
         self._place = place
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         tasks = self._place.chain.state.books.tasks
         me = self._place.node.key.public
         for fact in executed.find(Awarded, VerifiersDrawn):

@@ -11,7 +11,7 @@ from node.network.replication.task_logs import ReportUnavailable
 from node.place import Place
 from node.problem import Problem
 from node.schemas.task_options import TaskState
-from node.tasks.failures import Failures
+from node.tasks.failures import FailureInquiries
 from node.tasks.run_reports import RunReports
 from node.tasks.schemas import TaskLog
 from protocols.tasks.task_logs import RunReport
@@ -33,7 +33,7 @@ async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: i
             remedy="ask that account's node",
             status=409,
         )
-    executor = await place.services[Failures].find_executor(row)
+    executor = await place.services[FailureInquiries].find_executor(row)
     if executor is None:
         return TaskLog(task=task, state=state)
     seller_id = compute_peer_id(executor)

@@ -9,7 +9,7 @@ from node.pbft.listeners import Woken
 from node.place import Place
 from node.tasks.capability_names import OffersBySeller, list_paused_offers
 from protocols.bounded import put_newest
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 BRIEF_PAUSE_MS = 60_000
 """For this long after its pause, a seller is expected back."""
@@ -24,7 +24,7 @@ class Pauses(Woken):
         self._place = place
         self._paused_ms: dict[bytes, int] = {}
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(facts.Paused):
             put_newest(self._paused_ms, fact.agent, executed.time_ms, PAUSES_MAX)
 

@@ -12,7 +12,7 @@ from node.place import Place
 from node.schemas.task_options import TaskOptions
 from node.services.readers import Readers
 from node.tasks import schemas
-from node.tasks.capability_names import Chosen, choose_capability
+from node.tasks.capability_names import ChosenCapability, choose_capability
 from node.tasks.forecasts.jobs import forecast_job
 from node.tasks.forecasts.service import Forecasts
 from node.tasks.run_reports import RunReports
@@ -77,7 +77,7 @@ class TaskPlanner:
         )
 
     async def _gather(
-        self, options: TaskOptions, chosen: Chosen, deadline: float | None
+        self, options: TaskOptions, chosen: ChosenCapability, deadline: float | None
     ) -> Offering:
         place = self._place
         terms = make_checked_terms(place, chosen, options)

@@ -14,7 +14,7 @@ from node.schemas.tasks import Task
 from node.tasks.schemas import Rated
 from node.tasks.shortlists import FUNCTION_CAPABILITIES
 from node.tasks.waits import Waits
-from protocols.agents.ranking.records import Counts
+from protocols.agents.ranking.records import AnswerCounts
 
 
 async def rate_call(book: RatingBook, call: str, *, is_right: bool) -> Rated:
@@ -63,17 +63,17 @@ async def note_answer(place: Place, row: TaskRow, waits: Waits, paid_ppm: int, j
     if purchase.order is not None:
         purchase.order.is_refused = not paid_ppm
     wrong = (2 * judged * (PPM - paid_ppm) + PPM) // (2 * PPM)
-    book.rate(row.task.hex(), purchase, Counts(judged - wrong, wrong))
+    book.rate(row.task.hex(), purchase, AnswerCounts(judged - wrong, wrong))
 
 
 def _rate(book: RatingBook, id_: str, purchase: RatedPurchase, *, is_right: bool) -> Rated:
     book.check_usable()
-    counts = Counts(int(is_right), int(not is_right))
+    counts = AnswerCounts(int(is_right), int(not is_right))
     book.rate(id_, purchase, counts)
     if purchase.counts != counts:
         detail = "the node's owner has rated this result otherwise, and has published that"
         raise Problem("not-ratable", detail, remedy="nothing was rated", status=409)
     record = book.records.get(purchase.capability, {}).get(purchase.seller)
-    right, wrong = record.totals if record else Counts()
+    right, wrong = record.totals if record else AnswerCounts()
     seller = compute_peer_id(purchase.seller)
     return Rated(id_, seller, purchase.capability, right, wrong, purchase.is_public)

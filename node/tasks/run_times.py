@@ -9,7 +9,7 @@ from node.pbft.listeners import Woken
 from node.place import Place
 from node.tasks.schemas import PackSize
 from protocols.bounded import put_newest
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks import pack_sizes
 from protocols.tasks.forecast.history import cap_reported_run_us
 from protocols.tasks.pack_sizes import MeasuredTask
@@ -27,7 +27,7 @@ class RunTimes(Woken):
         self._me = place.node.key.public
         self._tasks: dict[bytes, MeasuredTask] = {}
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(TaskOpened, Awarded, WorkCommitted, Accepted):
             match fact:
                 case TaskOpened() if fact.requester == self._me:

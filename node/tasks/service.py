@@ -30,7 +30,7 @@ from node.schemas.tasks import Hires, TaskBatch, TaskPage, TasksSubmitted
 from node.services.orders import finish_earlier_attempt, order
 from node.tasks.descriptions import describe_task, explain_no_result
 from node.tasks.disputes import DisputedResult, add_votes, read_disputed_result
-from node.tasks.failures import Failures
+from node.tasks.failures import FailureInquiries
 from node.tasks.follow_ups import FollowUps
 from node.tasks.hires import sum_hires
 from node.tasks.hurrier import Hurrier
@@ -61,7 +61,7 @@ class TaskService:
         self._node = place.node
         self._place = place
         self._committee = place.id
-        self._failures = place.services[Failures]
+        self._failures = place.services[FailureInquiries]
         self._jobs = place.services[Jobs]
         self._unread = place.services[UnreadResults]
         self._waits = Waits(

@@ -12,7 +12,7 @@ from node.agents.ranking.store import OpenOrder, RatedPurchase
 from node.agents.work.hirers import HIRER
 from node.place import Place
 from node.schemas.tasks import TaskBatch, TaskRequest
-from node.tasks.capability_names import Chosen
+from node.tasks.capability_names import ChosenCapability
 from node.tasks.shortlists import (
     FUNCTION_CAPABILITIES,
     Shortlist,
@@ -21,7 +21,7 @@ from node.tasks.shortlists import (
     make_shortlist,
 )
 from node.tasks.specs import Offering
-from protocols.agents.ranking.choice import Demand, Estimate
+from protocols.agents.ranking.choice import Estimate, OrderDemand
 from protocols.ledger.operations.operation import TaskSpec
 
 
@@ -60,7 +60,7 @@ class Shortlister:
             options = msgspec.structs.replace(options, mechanism=shortlist.mechanism)
         return shortlist.offering, msgspec.structs.replace(batch, options=options)
 
-    def list_chosen(self) -> list[Chosen]:
+    def list_chosen(self) -> list[ChosenCapability]:
         return [shortlist.offering.chosen for shortlist in self._shortlists]
 
     def limit(self, specs: Sequence[TaskSpec]) -> list[TaskSpec]:
@@ -88,7 +88,7 @@ class Shortlister:
         while self._take_backs:
             self._take_backs.pop()()
 
-    def _count_choice(self, shortlist: Shortlist, demand: Demand) -> Callable[[], None]:
+    def _count_choice(self, shortlist: Shortlist, demand: OrderDemand) -> Callable[[], None]:
         batch, choice = self._batch, shortlist.choice
         if choice is None or not choice.is_judging:
             return lambda: None

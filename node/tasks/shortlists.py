@@ -23,7 +23,7 @@ from node.place import Place
 from node.problem import Problem
 from node.schemas.task_options import TaskOptions
 from node.tasks.specs import Offering, add_run_time
-from protocols.agents.ranking.choice import Choice, Demand, Estimate
+from protocols.agents.ranking.choice import Estimate, OrderDemand, SellerChoice
 from protocols.agents.strategies import compute_ask
 from protocols.calls.rates import MICRO, round_up
 from protocols.ledger.checking import WAYS
@@ -53,7 +53,7 @@ class TaskSketch(NamedTuple):
     substitution: Substitution | None = None
 
     @property
-    def demand(self) -> Demand:
+    def demand(self) -> OrderDemand:
         return make_demand(self.items, self.options.will_judge, self.options.wrong_cost)
 
 
@@ -74,7 +74,7 @@ class Shortlist:
     """
 
     offering: Offering
-    choice: Choice | None = None
+    choice: SellerChoice | None = None
     price_max: int | None = None
     block: str = ""
     """Why a seller was left out whatever its record and price, if one was."""
@@ -122,7 +122,7 @@ def make_shortlist(
     return Shortlist(offering, choice, _limit_price(choice, asks), block)
 
 
-def _limit_price(choice: Choice, asks: Mapping[bytes, _Ask]) -> int | None:
+def _limit_price(choice: SellerChoice, asks: Mapping[bytes, _Ask]) -> int | None:
     """No auction holds a favourite to the prices of other ids, or of sellers that were passed over.
     So the budget must, unless its own ask binds it."""
     ask = asks[choice.favourite.seller]
@@ -175,7 +175,7 @@ def _is_similar(rival: Estimate, favourite: Estimate) -> bool:
     return 2 * rival.price <= 3 * favourite.price
 
 
-def _drop_dear(choice: Choice) -> Choice:
+def _drop_dear(choice: SellerChoice) -> SellerChoice:
     """An auction passes a busy seller over at any price, so the dear rivals must stay out."""
     dear = tuple(each for each in choice.invited if not _is_similar(each, choice.favourite))
     invited = tuple(each for each in choice.invited if each not in dear)
@@ -183,8 +183,8 @@ def _drop_dear(choice: Choice) -> Choice:
 
 
 def _spread(
-    place: Place, choice: Choice, asks: Mapping[bytes, _Ask], loads: Counter[bytes]
-) -> Choice:
+    place: Place, choice: SellerChoice, asks: Mapping[bytes, _Ask], loads: Counter[bytes]
+) -> SellerChoice:
     """Pass a task on from a busy favourite to an invited seller of another id, which no auction
     can do."""
     agents, favourite = place.chain.state.books.agents, choice.favourite
@@ -199,7 +199,7 @@ def _spread(
     return replace(choice, favourite=best, reason="free") if is_passed_on else choice
 
 
-def _narrow(place: Place, offering: Offering, choice: Choice, *, is_strict: bool) -> Offering:
+def _narrow(place: Place, offering: Offering, choice: SellerChoice, *, is_strict: bool) -> Offering:
     """Have the task avoid all other sellers of the offering than the invited ones."""
     if not (choice.is_by_records or is_strict):
         return offering

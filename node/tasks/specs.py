@@ -3,7 +3,7 @@ to the committee.
 
 A specification names the capability (the type of task), the input's digest, the budget, the
 deadline and further terms. Terms that the request omits are chosen from the sellers' prices (the
-`Supply`). A request that the committee would refuse is rejected here where possible, since a
+`SellerSupply`). A request that the committee would refuse is rejected here where possible, since a
 refusal costs a fee.
 """
 
@@ -33,19 +33,19 @@ from node.services.avoided import exclude_avoided
 from node.services.orders import require_rules
 from node.services.readers import Readers
 from node.tasks.agreements import TaskAgreements
-from node.tasks.capability_names import Chosen, choose_capability
+from node.tasks.capability_names import ChosenCapability, choose_capability
 from node.tasks.files.service import add_files_to_terms, truncate_to_file_limit
-from node.tasks.forecasts.outvoted import Outvoted
+from node.tasks.forecasts.outvoted import OutvotedSellers
 from node.tasks.forecasts.service import Forecasts
 from node.tasks.jobs.service import Jobs
 from node.tasks.pauses import Pauses
 from protocols.ledger.checking import WAYS, read_checking
 from protocols.ledger.named_rules import SINCE
 from protocols.ledger.operations.operation import TaskSpec
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_rules.packs import is_packable
 from protocols.tasks import meters
-from protocols.tasks.quotes import RequestedTerms, Supply, quote_pack
+from protocols.tasks.quotes import RequestedTerms, SellerSupply, quote_pack
 from protocols.tasks.task_plan import list_capable_sellers
 
 RIVALS_MAX = 64
@@ -57,8 +57,8 @@ _RIVALS_WAIT_SECONDS = 0.25
 class Offering(NamedTuple):
     """The sellers of one capability id that a task could go to, and its terms so far."""
 
-    chosen: Chosen
-    supply: Supply
+    chosen: ChosenCapability
+    supply: SellerSupply
     terms: TaskTerms
 
 
@@ -103,7 +103,8 @@ async def make_specs(
 
 
 async def gather_rivals(
-    chosen: Chosen, gather: Callable[[Chosen, float | None], Awaitable[Offering]]
+    chosen: ChosenCapability,
+    gather: Callable[[ChosenCapability, float | None], Awaitable[Offering]],
 ) -> list[Offering]:
     """The offerings of all ids that compete under the chosen name. Raises the first one's Problem
     if none of them can take the task."""
@@ -126,7 +127,7 @@ async def _gather_offering(
     place: Place,
     wanted: TaskBatch | FundingRequest,
     has_budget: bool,
-    chosen: Chosen,
+    chosen: ChosenCapability,
     deadline: float | None = None,
 ) -> Offering:
     agreements = place.services[TaskAgreements]
@@ -193,7 +194,7 @@ async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms)
         ) from None
 
 
-def make_checked_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
+def make_checked_terms(place: Place, chosen: ChosenCapability, options: TaskOptions) -> TaskTerms:
     """Convert the request's `options` into task terms, and check them. Raises Problem."""
     if options.check_fee is not None:
         require_rules(place, SINCE.check_fees, "a task may name its check fee")
@@ -208,17 +209,17 @@ def make_checked_terms(place: Place, chosen: Chosen, options: TaskOptions) -> Ta
     terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
     terms = exclude_avoided(place, chosen.id, terms)
     terms = place.services[TaskAgreements].exclude_unlisted(chosen.id, terms, chosen.name)
-    return place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
+    return place.services[OutvotedSellers].exclude_from_terms(place, chosen.id, terms)
 
 
 def _check_verification_terms(terms: TaskTerms) -> None:
     try:
         read_checking(terms).check_terms(terms)
-    except Refused as refused:
+    except OperationRefused as refused:
         raise explain_reason(refused.reason) from None
 
 
-def _add_tolerance(options: TaskOptions, chosen: Chosen) -> TaskOptions:
+def _add_tolerance(options: TaskOptions, chosen: ChosenCapability) -> TaskOptions:
     """Return the options with the capability's declared tolerance filled in, unless they name their
     own. Sellers of a capability that declares a tolerance take only tasks that have one.
     """
@@ -236,7 +237,7 @@ async def is_sealed_here(place: Place, digest: bytes) -> bool:
     return place.node.seals.open_own(await blobs.get(digest)) is not None
 
 
-def choose_for(place: Place, name: str, verification: Verification | None) -> Chosen:
+def choose_for(place: Place, name: str, verification: Verification | None) -> ChosenCapability:
     """The capability that a name means for this node as the buyer. Raises Problem.
 
     If no active seller offers it, those count that were paused a moment ago: the committee queues a
@@ -253,7 +254,7 @@ def choose_for(place: Place, name: str, verification: Verification | None) -> Ch
         raise
 
 
-def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms | None:
+def make_votes(place: Place, chosen: ChosenCapability, options: TaskOptions) -> VoteTerms | None:
     """The terms for voting on this capability's answers; None if it has no votes. Raises
     Problem."""
     if chosen.form is None:

@@ -15,7 +15,7 @@ from node.services.orders import order
 from node.tasks.files.service import replicate_files
 from node.tasks.jobs.meanings import CapabilityName
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from node.tasks.pacing import (
     Promise,
     add_reserves,
@@ -65,7 +65,7 @@ class TaskSubmitter:
     async def _submit(
         self,
         batch: TaskBatch,
-        job: Job | None,
+        job: TrackedJob | None,
         names: Sequence[CapabilityName],
         shortlister: Shortlister,
     ) -> TasksSubmitted:
@@ -99,7 +99,7 @@ class TaskSubmitter:
         return replace(submitted, ahead=shortlister.ahead)
 
     def _keep_versions(
-        self, job: Job, names: Sequence[CapabilityName], shortlister: Shortlister
+        self, job: TrackedJob, names: Sequence[CapabilityName], shortlister: Shortlister
     ) -> None:
         """Raises Problem if a name stands for another version than in the job's earlier tasks."""
         meanings = job.record.meanings
@@ -114,7 +114,7 @@ class TaskSubmitter:
         specs: Sequence[TaskSpec],
         batch: TaskBatch,
         notes: tuple[str, ...],
-        job: Job | None,
+        job: TrackedJob | None,
         names: Sequence[CapabilityName] = (),
     ) -> TasksSubmitted:
         node = self._node

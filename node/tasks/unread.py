@@ -25,7 +25,7 @@ from node.place import NodeContext, Place
 from node.problem import Problem
 from node.tasks.jobs.service import RETENTION_MS, Jobs
 from node.tasks.unread_store import FILE, TaskKey, UnreadStore
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 UNREAD_BYTES_MAX = 8 << 30
 RESULT_SECONDS_MAX = 60.0
@@ -227,7 +227,7 @@ class OpenedTasks:
     async def run(self) -> None:
         self._note_open_tasks()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(TaskOpened):
             if fact.requester == self._place.node.key.public:
                 self._unread.note_opened(self._place.id, fact.task)

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.tasks import TaskBatch
-from node.tasks.capability_names import Chosen
+from node.tasks.capability_names import ChosenCapability
 from node.tasks.jobs.meanings import CapabilityLookup, CapabilityName, ResolvedName
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from node.tasks.specs import choose_for
 
 
@@ -27,7 +27,7 @@ def list_capability_names(committee: bytes, batch: TaskBatch) -> list[Capability
 
 
 def pin_versions(
-    place: Place, job: Job, batch: TaskBatch, names: Sequence[CapabilityName]
+    place: Place, job: TrackedJob, batch: TaskBatch, names: Sequence[CapabilityName]
 ) -> TaskBatch:
     """Replace a capability name in the request by the id that the job used before, if the name now
     resolves to another capability and the earlier one is still offered."""
@@ -54,7 +54,7 @@ def pin_versions(
 
 
 def find_meaning(
-    named: CapabilityName, chosen: Chosen, earlier: ResolvedName | None
+    named: CapabilityName, chosen: ChosenCapability, earlier: ResolvedName | None
 ) -> ResolvedName:
     """The meaning of a name that resolves to `chosen` now. Competing offers of one version keep
     the id of the `earlier` meaning, whichever of them come and go."""
@@ -77,7 +77,7 @@ def make_lookup(node: NodeContext) -> CapabilityLookup:
     return CapabilityLookup(renew)
 
 
-def _resolve(place: Place, capability_name: CapabilityName) -> Chosen | None:
+def _resolve(place: Place, capability_name: CapabilityName) -> ChosenCapability | None:
     try:
         return choose_for(place, capability_name.name, capability_name.verification)
     except Problem:  # nobody offers it

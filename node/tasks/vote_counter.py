@@ -17,7 +17,7 @@ from node.network.replication.blob_store import BlobError, StoreFull
 from node.pbft.listeners import Woken
 from node.place import Place
 from node.problem import Problem
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks.asking import plan_asking
 
 logger = logging.getLogger("econode.teller")
@@ -37,7 +37,7 @@ class Teller(Woken):
         self._place = place
         self._results: list[AnswersCounted] = []
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         tasks = self._place.chain.state.books.tasks
         me = self._place.node.key.public
         for fact in executed.find(AnswersCounted, WorkCommitted, WorkFailed):

@@ -5,12 +5,12 @@ from dataclasses import dataclass, field
 
 from crdt.facts.tasks import PackRoot
 from protocols.agents import spot
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 from protocols.auction.commit_reveal import compute_rejection_digest
 
 
 @dataclass(frozen=True, slots=True)
-class Output:
+class HeldOutput:
     """A result that the agent holds: SHA-256 and size of its bytes, and the root of a pack's items.
     `run_us` is how long the run took, 0 if that is not known."""
 
@@ -21,14 +21,14 @@ class Output:
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class RunFailure:
     """A failed run: the capability gave no result. `reason` is one word."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
-class Rejection:
+class InputRejection:
     """The capability rejected its input; `code` is the same on every honest machine."""
 
     code: str
@@ -42,7 +42,7 @@ class Rejection:
         return 0
 
 
-Outcome = Output | Rejection | Failure
+Outcome = HeldOutput | InputRejection | RunFailure
 Outcomes = Mapping[bytes, Outcome]
 """The outcomes of the agent's runs, by task."""
 
@@ -62,13 +62,13 @@ class Findings:
     - `bids`, `undecided`: the bids that the owner's code has set or still owes, by task and round.
     """
 
-    scores: Mapping[tuple[bytes, int], int | Failure] = field(default_factory=dict)
+    scores: Mapping[tuple[bytes, int], int | RunFailure] = field(default_factory=dict)
     receipts: Mapping[bytes, tuple[bytes, ...]] = field(default_factory=dict)
     beats: Mapping[bytes, int] = field(default_factory=dict)
     away: frozenset[bytes] = frozenset()
-    answers: Mapping[tuple[bytes, int], bytes | Failure] = field(default_factory=dict)
-    loads: Mapping[bytes, Load] = field(default_factory=dict)
-    samples: Mapping[spot.RunName, spot.Sample | Failure] = field(default_factory=dict)
+    answers: Mapping[tuple[bytes, int], bytes | RunFailure] = field(default_factory=dict)
+    loads: Mapping[bytes, CapabilityLoad] = field(default_factory=dict)
+    samples: Mapping[spot.RunName, spot.SpotSample | RunFailure] = field(default_factory=dict)
     undelivered: frozenset[bytes] = frozenset()
     bids: Mapping[tuple[bytes, int], int | None] = field(default_factory=dict)
     undecided: Container[tuple[bytes, int]] = ()

@@ -72,7 +72,7 @@ class PostedAsk:
 
 
 @dataclass(slots=True)
-class Sales:
+class RecentPrices:
     """The prices that recently won, oldest first, and this seller's part in the last sale."""
 
     prices: tuple[int, ...] = ()
@@ -89,7 +89,7 @@ class CallRounds:
     """The market of one capability's calls, as one seller sees it, in rounds of about a second."""
 
     def __init__(self) -> None:
-        self.sales = Sales()
+        self.sales = RecentPrices()
         self._demand_until_ms = 0
         self._lost_at_ms: int | None = None
         """The time at which a request for a quote counts as lost, unless a call comes first."""

@@ -20,12 +20,12 @@ from protocols.agents import inventories, spot
 from protocols.agents.answering import seal_answers
 from protocols.agents.findings import (
     NOTHING_ELSE,
-    Failure,
     Findings,
+    HeldOutput,
+    InputRejection,
     Outcome,
     Outcomes,
-    Output,
-    Rejection,
+    RunFailure,
 )
 from protocols.agents.own_prices import list_possible_bids
 from protocols.agents.policy import SellerPolicy
@@ -216,18 +216,18 @@ class Planner(SellerPolicy):
         outcome = outcomes.get(duty.task)
         if duty.kind != "work" or outcome is None:
             return None
-        if isinstance(outcome, Failure):
+        if isinstance(outcome, RunFailure):
             return WorkCommitment(duty.task, duty.round, None, outcome.reason)
-        if isinstance(outcome, Rejection) and not duty.rules.paid_rejections:
+        if isinstance(outcome, InputRejection) and not duty.rules.paid_rejections:
             return WorkCommitment(duty.task, duty.round, None, "crashed")
-        run_us = outcome.run_us if isinstance(outcome, Output) and duty.rules.packs else 0
+        run_us = outcome.run_us if isinstance(outcome, HeldOutput) and duty.rules.packs else 0
         seal = self._compute_work_seal(duty, outcome)
         return WorkCommitment(duty.task, duty.round, seal, None, run_us or UNSET)
 
     def _open_work(self, duty: Duty, outcomes: Outcomes) -> WorkOpening | None:
         """Reveal an outcome that needs no delivery to members: a rejection, or a rerun result."""
         outcome = outcomes.get(duty.task)
-        is_rejection = duty.kind == "deliver" and isinstance(outcome, Rejection)
+        is_rejection = duty.kind == "deliver" and isinstance(outcome, InputRejection)
         if is_rejection or duty.kind == "reveal_work":
             return self._make_work_opening(duty, outcome)
         return None
@@ -237,29 +237,29 @@ class Planner(SellerPolicy):
     ) -> WorkOpening | None:
         outcome = outcomes.get(duty.task)
         has_receipts = duty.kind == "deliver" and duty.task in findings.receipts
-        if has_receipts and isinstance(outcome, Output):
+        if has_receipts and isinstance(outcome, HeldOutput):
             return self._make_work_opening(duty, outcome)
         return None
 
-    def find_sealed(self, duty: Duty, blobs: Iterable[tuple[bytes, int]]) -> Output | None:
+    def find_sealed(self, duty: Duty, blobs: Iterable[tuple[bytes, int]]) -> HeldOutput | None:
         """Find the result that the agent committed to among `blobs`, given as (digest, size)."""
-        outputs = (Output(*blob) for blob in blobs)
+        outputs = (HeldOutput(*blob) for blob in blobs)
         return next((output for output in outputs if self.has_sealed(duty, output)), None)
 
     def has_sealed(self, duty: Duty, outcome: Outcome) -> bool:
         """Whether the outcome matches the duty's commitment."""
-        if isinstance(outcome, Failure):
+        if isinstance(outcome, RunFailure):
             return False
         return self._compute_work_seal(duty, outcome) == duty.commitment
 
     def _make_work_opening(self, duty: Duty, outcome: Outcome | None) -> WorkOpening | None:
-        if not isinstance(outcome, Output | Rejection):
+        if not isinstance(outcome, HeldOutput | InputRejection):
             return None
         if self._compute_work_seal(duty, outcome) != duty.commitment:
             return None
         salt = self.derive_salt(duty.task, duty.round, "work")
         fields = (duty.task, duty.round, outcome.digest, outcome.size_bytes, salt)
-        if isinstance(outcome, Rejection):
+        if isinstance(outcome, InputRejection):
             return WorkOpening(*fields, outcome.code)
         return WorkOpening(*fields, pack=outcome.pack or UNSET)
 
@@ -283,7 +283,7 @@ class Planner(SellerPolicy):
             return None
         task = state.books.tasks[duty.task]
         sample = findings.samples.get(spot.make_run_key(task))
-        if isinstance(sample, spot.Sample):
+        if isinstance(sample, spot.SpotSample):
             seal = self._compute_sample_seal(task, sample)
             run_us = sample.run_us if task.is_metered else 0
             return WorkCommitment(task.id, task.round, seal, None, run_us or UNSET)
@@ -291,7 +291,7 @@ class Planner(SellerPolicy):
             return None
         return WorkCommitment(task.id, task.round, None, sample.reason)
 
-    def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
+    def _compute_sample_seal(self, task: Task, sample: spot.SpotSample) -> bytes:
         context = self._make_context(task.id, task.round)
         return compute_work_commitment(*context, sample.root, 0, self.derive_spot_salt(task))
 
@@ -304,7 +304,7 @@ class Planner(SellerPolicy):
                 continue
             task = state.books.tasks[duty.task]
             sample = findings.samples.get(spot.make_run_key(task))
-            if not isinstance(sample, spot.Sample):
+            if not isinstance(sample, spot.SpotSample):
                 continue
             if self._compute_sample_seal(task, sample) == duty.commitment:
                 openings.append(spot.make_opening(task, self.derive_spot_salt(task), sample))
@@ -315,7 +315,7 @@ class Planner(SellerPolicy):
     ) -> Iterator[AnyBody]:
         for task in (state.books.tasks[duty.task] for duty in duties if duty.kind == "accept"):
             sample = findings.samples.get(spot.make_run_key(task))
-            own = sample if isinstance(sample, spot.Sample) else None
+            own = sample if isinstance(sample, spot.SpotSample) else None
             if task.checking.compares_values:
                 if own:
                     yield spot.answer_checks(task, own)
@@ -326,7 +326,7 @@ class Planner(SellerPolicy):
         score = findings.scores.get((duty.task, duty.round))
         if duty.kind != "judge" or score is None:
             return None
-        if isinstance(score, Failure):
+        if isinstance(score, RunFailure):
             return WorkCommitment(duty.task, duty.round, None, score.reason)
         return WorkCommitment(duty.task, duty.round, self._compute_score_seal(duty, score), None)
 
@@ -354,7 +354,7 @@ class Planner(SellerPolicy):
                 failures.append(WorkCommitment(*task_round, None, "unreachable"))
             elif not self.is_paid_enough(duty):
                 failures.append(WorkCommitment(*task_round, None, "underpaid"))
-            elif isinstance(answers := findings.answers.get(task_round), Failure):
+            elif isinstance(answers := findings.answers.get(task_round), RunFailure):
                 failures.append(WorkCommitment(*task_round, None, answers.reason))
             elif answers is not None:
                 salt = self._derive_vote_salt(duty)
@@ -375,10 +375,10 @@ class Planner(SellerPolicy):
         salt = self.derive_salt(duty.task, duty.round, "score")
         return compute_score_commitment(*self._make_context(duty.task, duty.round), score, salt)
 
-    def _compute_work_seal(self, duty: Duty, output: Output | Rejection) -> bytes:
+    def _compute_work_seal(self, duty: Duty, output: HeldOutput | InputRejection) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "work")
         digest = output.digest
-        if isinstance(output, Output) and output.pack:
+        if isinstance(output, HeldOutput) and output.pack:
             digest = compute_pack_digest(digest, output.pack)
         context = self._make_context(duty.task, duty.round)
         return compute_work_commitment(*context, digest, output.size_bytes, salt)

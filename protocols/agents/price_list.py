@@ -9,7 +9,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from crdt.items import CAPABILITIES_MAX
 from identity import schema
 from identity.schema import Amount, Digest
@@ -17,9 +17,9 @@ from protocols.agents.strategies import KIB, MIB, Cost, Costs
 from protocols.calls.rates import MICRO, RATE_MAX, Rates
 from protocols.genesis import PPM
 
-PRICES = Place("econode", "prices")
+PRICES = DataAddress("econode", "prices")
 """The namespace and the key of the list."""
-ASKS = Place("econode", "asks")
+ASKS = DataAddress("econode", "asks")
 """A list of the same form, with the latest prices of the capabilities that the owner's code prices.
 They are not in PRICES, because buyers refuse a call's quote above that list."""
 LIST_BYTES_MAX = 16 * 1024

@@ -10,17 +10,17 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from crdt.items import CAPABILITIES_MAX
 from identity import schema
 from identity.schema import Digest
 
-SAMPLES = Place("econode", "samples")
+SAMPLES = DataAddress("econode", "samples")
 """The namespace and the key of the list."""
 LIST_BYTES_MAX = 16 * 1024
 
 
-class Sample(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class SampleDigests(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """SHA-256 of an input, and of the result that the capability gave for it."""
 
     capability: Digest
@@ -29,15 +29,15 @@ class Sample(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _SampleList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    samples: Annotated[tuple[Sample, ...], msgspec.Meta(max_length=CAPABILITIES_MAX)]
+    samples: Annotated[tuple[SampleDigests, ...], msgspec.Meta(max_length=CAPABILITIES_MAX)]
 
 
-def encode_samples(samples: Mapping[bytes, Sample]) -> bytes:
+def encode_samples(samples: Mapping[bytes, SampleDigests]) -> bytes:
     chosen = [samples[id_] for id_ in sorted(samples)[:CAPABILITIES_MAX]]
     return schema.encode(_SampleList(tuple(chosen)))
 
 
-def decode_samples(data: bytes) -> dict[bytes, Sample]:
+def decode_samples(data: bytes) -> dict[bytes, SampleDigests]:
     """Decode a published list into samples by capability id. Raises InvalidBytes."""
     decoded = schema.decode(data, _SampleList, size_max=LIST_BYTES_MAX)
     return {sample.capability: sample for sample in decoded.samples}

@@ -41,7 +41,7 @@ disputed items, and higher for a comparison of the checkers' results.
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class SpotFinding:
     """A checker's verdicts from comparing its results within a task's tolerance.
 
     `differing` lists the results that differ from the seller's, and `shown` is the one result that
@@ -56,7 +56,7 @@ class Finding:
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class SpotSample:
     """A checker's sample: the leaves of the items that it ran, in their order.
 
     `claimed` are the seller's leaves for all items of a pack, once the checker has read the output;
@@ -67,7 +67,7 @@ class Sample:
 
     leaves: tuple[bytes, ...]
     claimed: Sequence[bytes] | None = None
-    finding: Finding | None = None
+    finding: SpotFinding | None = None
     refused: tuple[bytes, ...] = ()
     run_us: int = field(default=0, compare=False)
     """How long the runs took, 0 if that is not known."""
@@ -95,7 +95,9 @@ def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
     return sampling.make_form_leaf(task.input, result[0], pack)
 
 
-def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | RecheckOpening | None:
+def make_opening(
+    task: Task, salt: bytes, sample: SpotSample
+) -> SampleOpening | RecheckOpening | None:
     """The reveal of a committed sample; None until the seller's output has been read."""
     if task.checking.is_recheck(task):
         return RecheckOpening(task.id, task.round, salt, sample.leaves)
@@ -133,7 +135,7 @@ def choose_item_to_prove(task: Task, salt: bytes, differing: Sequence[int]) -> i
 
 
 def _open_finding(
-    task: Task, salt: bytes, sample: Sample, finding: Finding, claimed: Sequence[bytes]
+    task: Task, salt: bytes, sample: SpotSample, finding: SpotFinding, claimed: Sequence[bytes]
 ) -> SampleOpening:
     opening = SampleOpening(task.id, task.round, salt, sample.root)
     item_numbers = task.checking.list_run(task, salt)
@@ -207,7 +209,7 @@ def join_openings(openings: Sequence[SampleOpening | RecheckOpening]) -> list[An
     ]
 
 
-def settle_dispute(task: Task, own: Sample | None) -> AcceptWork:
+def settle_dispute(task: Task, own: SpotSample | None) -> AcceptWork:
     """The buyer's verdict on a task after checkers that are not members disputed some items.
 
     `own` holds the buyer's own results for those items, if it could run them. The seller's result
@@ -227,7 +229,7 @@ def settle_dispute(task: Task, own: Sample | None) -> AcceptWork:
     return AcceptWork(task.id, task.round, PPM if is_right else 0)
 
 
-def answer_checks(task: Task, own: Sample) -> AcceptWork:
+def answer_checks(task: Task, own: SpotSample) -> AcceptWork:
     """The operation by which the buyer or seller names the checkers that it refuses, after
     comparing their results within the task's tolerance.
     """

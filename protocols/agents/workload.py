@@ -34,7 +34,7 @@ _NOTHING = Amounts(0, 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
+class CapabilityLoad:
     """The worker processes of one capability, and their workload.
 
     `runs_ms` are the times of the capability's last runs. `held` runs, of any capability and
@@ -65,7 +65,7 @@ class Load:
         return min(self.workers * (1 + ahead), SLOTS_MAX)
 
 
-def limit_slots(load: Load, parameters: Parameters) -> int:
+def limit_slots(load: CapabilityLoad, parameters: Parameters) -> int:
     """The number of concurrent runs that a bid announces.
 
     Slow runs may follow quick ones, so the number is capped however large the bond is. The cap is
@@ -75,7 +75,7 @@ def limit_slots(load: Load, parameters: Parameters) -> int:
     return min(load.slots, 2 * max(parameters.awards_active_max, load.workers))
 
 
-def adjust_for_needs(load: Load, needs: Needs | UnsetType) -> Load:
+def adjust_for_needs(load: CapabilityLoad, needs: Needs | UnsetType) -> CapabilityLoad:
     """Adjust `load` for a task with these hardware needs: the machine's memory, cores or GPUs may
     allow fewer such runs at once than there are worker processes.
     """
@@ -91,7 +91,7 @@ def adjust_for_needs(load: Load, needs: Needs | UnsetType) -> Load:
     return replace(load, workers=workers)
 
 
-def assess(load: Load, duty: Duty, open_bids: int) -> Fit:
+def assess(load: CapabilityLoad, duty: Duty, open_bids: int) -> Fit:
     """Whether the seller could finish the task in time if it won: "fits", "busy" (not now) or
     "never". Its `open_bids` for the same capability count as work that may come first.
     """

@@ -33,7 +33,7 @@ class LotPrices:
 
 
 @dataclass(frozen=True, slots=True)
-class Assigned:
+class AssignedLot:
     """Bidder number `bidder` pays (forward) or is paid (reverse) `price` for `lot`."""
 
     bidder: int
@@ -47,7 +47,7 @@ def assign(
     bids: Sequence[LotPrices],
     seed: bytes,
     auction: bytes,
-) -> list[Assigned]:
+) -> list[AssignedLot]:
     """The assignment with the largest gain and its payments, ordered by lot. Ties are broken by
     pseudo-random values from `seed`. A lot goes to nobody if no bid meets its limit.
     """
@@ -71,7 +71,7 @@ def assign(
             loss = (losses[lot] + half_unit) >> shift
             factor = compute_multiplier(direction, bids[winner].weight_ppm)
             assigned.append(
-                Assigned(winner, lot, compute_price(direction, limits[lot], factor, loss))
+                AssignedLot(winner, lot, compute_price(direction, limits[lot], factor, loss))
             )
     return assigned
 

@@ -14,7 +14,7 @@ ONE_LOT = b"\0"
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class AuctionOutcome:
     """An auction's awards, ordered by rank and then by lot. `gap_ppm` bounds how far they may be
     from the best allocation; it is 0 if they are proven best.
     """
@@ -29,7 +29,7 @@ class NeedsSolution:
     solutions. `found` is the best outcome so far.
     """
 
-    found: Outcome
+    found: AuctionOutcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,16 +48,16 @@ class Contest:
     seed: bytes
     work_max: int = 0
     """The work limit of the search for winning bundles; see `several_lots.resolve`."""
-    submitted: several_lots.Candidate | None = None
+    submitted: several_lots.ProposedSolution | None = None
     """The best solution that accounts submitted, once the time for that is over."""
 
 
-def clear(contest: Contest) -> Outcome | NeedsSolution:
+def clear(contest: Contest) -> AuctionOutcome | NeedsSolution:
     """The outcome of an auction whose bids are all in."""
     return _CLEAR_BY_KIND[contest.terms.kind](contest)
 
 
-def _clear_one_lot(contest: Contest) -> Outcome:
+def _clear_one_lot(contest: Contest) -> AuctionOutcome:
     terms = contest.terms
     bids = [
         mechanisms.Bid(bid.bidder, bid.bundles[0].price, bid.weight_ppm) for bid in contest.bids
@@ -67,38 +67,42 @@ def _clear_one_lot(contest: Contest) -> Outcome:
     winners = rules[terms.direction](
         bids, terms.lots[0].limit, contest.seed, contest.auction, terms.units
     )
-    return Outcome(tuple(AuctionAward(winner.bidder, ONE_LOT, winner.price) for winner in winners))
+    return AuctionOutcome(
+        tuple(AuctionAward(winner.bidder, ONE_LOT, winner.price) for winner in winners)
+    )
 
 
-def _clear_open(contest: Contest) -> Outcome:
+def _clear_open(contest: Contest) -> AuctionOutcome:
     """Clear an english or dutch auction: the last bid, or the accepted price, wins as it is."""
     if not contest.bids:
-        return Outcome()
+        return AuctionOutcome()
     last = contest.bids[-1]
     price = last.bundles[0].price
     if contest.terms.kind == "dutch":
         elapsed_ms = last.time_ms - contest.opened_ms
         price = compute_dutch_price(contest.terms, elapsed_ms, last.weight_ppm)
-    return Outcome((AuctionAward(last.bidder, ONE_LOT, price),))
+    return AuctionOutcome((AuctionAward(last.bidder, ONE_LOT, price),))
 
 
-def _clear_call(contest: Contest) -> Outcome:
+def _clear_call(contest: Contest) -> AuctionOutcome:
     terms = contest.terms
-    return Outcome(several_lots.assign_lots(terms, contest.bids, contest.seed, contest.auction))
+    return AuctionOutcome(
+        several_lots.assign_lots(terms, contest.bids, contest.seed, contest.auction)
+    )
 
 
-def _clear_bundles(contest: Contest) -> Outcome | NeedsSolution:
+def _clear_bundles(contest: Contest) -> AuctionOutcome | NeedsSolution:
     draw = (contest.seed, contest.auction)
     awards, gap_ppm = several_lots.resolve(
         contest.terms, contest.bids, draw, contest.work_max, contest.submitted
     )
-    outcome = Outcome(awards, gap_ppm)
+    outcome = AuctionOutcome(awards, gap_ppm)
     if gap_ppm and contest.submitted is None:
         return NeedsSolution(outcome)
     return outcome
 
 
-_CLEAR_BY_KIND: dict[AuctionKind, Callable[[Contest], Outcome | NeedsSolution]] = {
+_CLEAR_BY_KIND: dict[AuctionKind, Callable[[Contest], AuctionOutcome | NeedsSolution]] = {
     "first_price": _clear_one_lot,
     "vickrey": _clear_one_lot,
     "multi_unit": _clear_one_lot,

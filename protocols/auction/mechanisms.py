@@ -31,7 +31,7 @@ class Bid:
 
 
 @dataclass(frozen=True, slots=True)
-class Award:
+class UnitAward:
     """One unit goes to `bidder`, who pays (forward) or is paid (reverse) `price`."""
 
     bidder: bytes
@@ -40,7 +40,7 @@ class Award:
 
 def award_reverse(
     bids: Sequence[Bid], budget: int, seed: bytes, auction: bytes, units: int = 1
-) -> list[Award]:
+) -> list[UnitAward]:
     """Second-price awards for the `units` best offers to sell, best first.
 
     Offers above `budget` do not count. With prices a and weights w, bidder i beats j if a_i * w_j <
@@ -59,13 +59,13 @@ def award_reverse(
                 price = scaled // loser.weight_ppm
             else:
                 price = -(-scaled // loser.weight_ppm) - 1
-        awards.append(Award(bid.bidder, min(price, budget)))
+        awards.append(UnitAward(bid.bidder, min(price, budget)))
     return awards
 
 
 def award_forward(
     bids: Sequence[Bid], reserve: int, seed: bytes, auction: bytes, units: int = 1
-) -> list[Award]:
+) -> list[UnitAward]:
     """Second-price awards for the `units` best offers to buy, best first.
 
     Offers below `reserve` do not count. With prices b and weights w, bidder i beats j if b_i * w_i
@@ -84,27 +84,27 @@ def award_forward(
                 price = -(-scaled // bid.weight_ppm)
             else:
                 price = scaled // bid.weight_ppm + 1
-        awards.append(Award(bid.bidder, max(price, reserve)))
+        awards.append(UnitAward(bid.bidder, max(price, reserve)))
     return awards
 
 
 def award_first_price_reverse(
     bids: Sequence[Bid], budget: int, seed: bytes, auction: bytes, units: int = 1
-) -> list[Award]:
+) -> list[UnitAward]:
     """The `units` best offers to sell, each paid what it asked."""
     ranked = rank_reverse(bids, budget, seed, auction)[:units]
-    return [Award(bid.bidder, bid.price) for bid in ranked]
+    return [UnitAward(bid.bidder, bid.price) for bid in ranked]
 
 
 def award_first_price_forward(
     bids: Sequence[Bid], reserve: int, seed: bytes, auction: bytes, units: int = 1
-) -> list[Award]:
+) -> list[UnitAward]:
     """The `units` best offers to buy, each paying what it offered."""
     ranked = rank_forward(bids, reserve, seed, auction)[:units]
-    return [Award(bid.bidder, bid.price) for bid in ranked]
+    return [UnitAward(bid.bidder, bid.price) for bid in ranked]
 
 
-Rule = Callable[[Sequence[Bid], int, bytes, bytes, int], list[Award]]
+Rule = Callable[[Sequence[Bid], int, bytes, bytes, int], list[UnitAward]]
 SECOND_PRICE: dict[str, Rule] = {"forward": award_forward, "reverse": award_reverse}
 FIRST_PRICE: dict[str, Rule] = {
     "forward": award_first_price_forward,

@@ -19,7 +19,7 @@ from protocols.ledger.proofs.light import (
     BUNDLE_BYTES_MAX,
     Anchor,
     Bundle,
-    Proven,
+    ProvenFacts,
     make_anchor,
     verify_bundle,
 )
@@ -43,7 +43,7 @@ class VerifiedResult:
 
     network: bytes
     fact: AuctionEnded | Awarded
-    proven: Proven
+    proven: ProvenFacts
 
 
 def encode_result(result: ResultFile) -> bytes:

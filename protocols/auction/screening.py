@@ -27,9 +27,9 @@ from crdt.facts import (
 from crdt.facts.auctions import AuctionTerms
 from protocols.auction.open_prices import beats
 from protocols.auction.screens import (
-    Payments,
-    Shill,
-    Spread,
+    BidSpread,
+    PaymentTotals,
+    ShillRecord,
     measure_spread,
     screen_cover_bids,
     screen_rotation,
@@ -56,7 +56,7 @@ PAYMENT_KINDS = (Paid, Settled, AuctionEnded, DeliveryEnded)
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence:
+class ScreenFinding:
     """One finding of a screen, with the `numbers` behind it.
 
     `parties` are the accounts concerned: a winner, a set of bidders, a seller and its bidder, or
@@ -80,7 +80,7 @@ class _EnglishAuction:
     price: int = 0
     weight_ppm: int = 0
     time_ms: int = 0
-    bidders: dict[bytes, Shill] | None = None
+    bidders: dict[bytes, ShillRecord] | None = None
 
 
 class Screening:
@@ -89,12 +89,12 @@ class Screening:
     def __init__(self) -> None:
         self._task_capabilities: dict[bytes, bytes] = {}
         self._english: dict[bytes, _EnglishAuction] = {}
-        self._spreads: dict[tuple[bytes, bytes], deque[Spread]] = {}
+        self._spreads: dict[tuple[bytes, bytes], deque[BidSpread]] = {}
         self._winners: dict[tuple[bytes, tuple[bytes, ...]], deque[bytes]] = {}
-        self._shills: dict[tuple[bytes, bytes], Shill] = {}
+        self._shills: dict[tuple[bytes, bytes], ShillRecord] = {}
         self._auctions_by_opener: dict[bytes, int] = {}
         """The number of english auctions that each account has held."""
-        self._payment_graph: dict[tuple[bytes, bytes], Payments] = {}
+        self._payment_graph: dict[tuple[bytes, bytes], PaymentTotals] = {}
 
     def apply(self, fact: Fact, time_ms: int) -> None:
         """Count a fact that came true at agreed time `time_ms`."""
@@ -121,14 +121,14 @@ class Screening:
         if isinstance(fact, PAYMENT_KINDS):
             self._count_payments(fact)
 
-    def list_evidence(self, *, only_suspicious: bool = True) -> list[Evidence]:
+    def list_evidence(self, *, only_suspicious: bool = True) -> list[ScreenFinding]:
         """The screens' findings about all facts applied so far, in a fixed order."""
         evidence = self._list_cover_bids() + self._list_rotations() + self._list_shills()
         for wash in screen_wash_trading(self._payment_graph):
             numbers = asdict(wash)
             del numbers["accounts"]
             evidence.append(
-                Evidence("wash_trading", wash.accounts, None, wash.is_suspicious, numbers)
+                ScreenFinding("wash_trading", wash.accounts, None, wash.is_suspicious, numbers)
             )
         return [finding for finding in evidence if finding.suspicious or not only_suspicious]
 
@@ -157,7 +157,7 @@ class Screening:
             auction.bidders = {}
         before = auction.bidders.get(fact.bidder)
         if before is None:
-            updated = Shill(auctions=1, others=0, offered=0, won=0, bids=1, rebids=0, quick=0)
+            updated = ShillRecord(auctions=1, others=0, offered=0, won=0, bids=1, rebids=0, quick=0)
         else:
             standing = (auction.price, auction.weight_ppm)
             weaker = fact.price + 1 if auction.terms.direction == "reverse" else fact.price - 1
@@ -183,8 +183,8 @@ class Screening:
         bidders = auction.bidders if auction and auction.bidders else {}
         for bidder, record in bidders.items():
             key = (fact.opener, bidder)
-            before = self._shills.get(key) or Shill(0, 0, 0, 0, 0, 0, 0)
-            total = Shill(
+            before = self._shills.get(key) or ShillRecord(0, 0, 0, 0, 0, 0, 0)
+            total = ShillRecord(
                 auctions=before.auctions + 1,
                 others=0,
                 offered=0,
@@ -204,31 +204,31 @@ class Screening:
             ends = (move.source, move.target)
             if move.source == move.target or COMMON in ends or any(map(is_transit_account, ends)):
                 continue
-            before = self._payment_graph.get(ends, Payments(0, 0))
-            paid = Payments(before.count + 1, before.total + move.amount)
+            before = self._payment_graph.get(ends, PaymentTotals(0, 0))
+            paid = PaymentTotals(before.count + 1, before.total + move.amount)
             put_newest(self._payment_graph, ends, paid, EDGES_MAX)
 
     # --- reporting ---------------------------------------------------------------------------
 
-    def _list_cover_bids(self) -> list[Evidence]:
+    def _list_cover_bids(self) -> list[ScreenFinding]:
         evidence = []
         for (market, winner), spreads in sorted(self._spreads.items()):
             cover = screen_cover_bids(spreads)
             evidence.append(
-                Evidence("cover_bids", (winner,), market, cover.is_suspicious, asdict(cover))
+                ScreenFinding("cover_bids", (winner,), market, cover.is_suspicious, asdict(cover))
             )
         return evidence
 
-    def _list_rotations(self) -> list[Evidence]:
+    def _list_rotations(self) -> list[ScreenFinding]:
         evidence = []
         for (market, bidders), winners in sorted(self._winners.items()):
             rotation = screen_rotation(tuple(winners))
             evidence.append(
-                Evidence("rotation", bidders, market, rotation.is_suspicious, asdict(rotation))
+                ScreenFinding("rotation", bidders, market, rotation.is_suspicious, asdict(rotation))
             )
         return evidence
 
-    def _list_shills(self) -> list[Evidence]:
+    def _list_shills(self) -> list[ScreenFinding]:
         auctions_by_bidder: dict[bytes, int] = {}
         for (_, bidder), record in self._shills.items():
             auctions_by_bidder[bidder] = auctions_by_bidder.get(bidder, 0) + record.auctions
@@ -241,6 +241,6 @@ class Screening:
             )
             numbers = asdict(shill) | {"score_ppm": shill.score_ppm}
             evidence.append(
-                Evidence("shill", (seller, bidder), seller, shill.is_suspicious, numbers)
+                ScreenFinding("shill", (seller, bidder), seller, shill.is_suspicious, numbers)
             )
         return evidence

@@ -31,7 +31,7 @@ of its volume.
 
 
 @dataclass(frozen=True, slots=True)
-class Spread:
+class BidSpread:
     """Statistics of one auction's bids: their number, sum and sum of squares, and the `gap` between
     the best two. The `losers` fields give the same sums without the best bid.
     """
@@ -45,11 +45,11 @@ class Spread:
     losers_squares: int
 
 
-def measure_spread(prices: Sequence[int], *, forward: bool = False) -> Spread:
+def measure_spread(prices: Sequence[int], *, forward: bool = False) -> BidSpread:
     """The spread of an auction's prices, of which there must be at least two."""
     ranked = sorted(prices, reverse=forward)
     losers = ranked[1:]
-    return Spread(
+    return BidSpread(
         bids=len(ranked),
         total=sum(ranked),
         squares=sum(price * price for price in ranked),
@@ -60,7 +60,7 @@ def measure_spread(prices: Sequence[int], *, forward: bool = False) -> Spread:
     )
 
 
-def has_low_variation(spread: Spread) -> bool:
+def has_low_variation(spread: BidSpread) -> bool:
     """Whether the standard deviation is below 6 % of the mean: cover bids cluster near the agreed
     price. (So do honest bids of sellers with nearly equal costs.)
     """
@@ -71,7 +71,7 @@ def has_low_variation(spread: Spread) -> bool:
     return 100**2 * n * scatter < 6**2 * (n - 1) * total * total
 
 
-def has_relative_distance(spread: Spread) -> bool:
+def has_relative_distance(spread: BidSpread) -> bool:
     """Whether the best two bids are further apart than the losing bids' standard deviation."""
     m = spread.losers
     if m < 2:
@@ -99,7 +99,7 @@ class CoverBids:
         return is_enough and self.both * PPM >= COVER_SHARE_PPM * self.auctions
 
 
-def screen_cover_bids(spreads: Iterable[Spread]) -> CoverBids:
+def screen_cover_bids(spreads: Iterable[BidSpread]) -> CoverBids:
     """Screen the auctions that one bidder won."""
     counted = [spread for spread in spreads if spread.bids >= BIDS_MIN]
     low = [has_low_variation(spread) for spread in counted]
@@ -140,7 +140,7 @@ def screen_rotation(winners: Sequence[bytes]) -> Rotation:
 
 
 @dataclass(frozen=True, slots=True)
-class Shill:
+class ShillRecord:
     """One bidder's record in one seller's english auctions, for detecting a shill: an accomplice
     that only drives the price up.
 
@@ -201,14 +201,14 @@ class Wash:
 
 
 @dataclass(frozen=True, slots=True)
-class Payments:
+class PaymentTotals:
     """What one account paid to another: how often, and how much together."""
 
     count: int
     total: int
 
 
-Edges = Mapping[tuple[bytes, bytes], Payments]
+Edges = Mapping[tuple[bytes, bytes], PaymentTotals]
 """The payment graph, by (payer, payee); the two always differ."""
 
 

@@ -18,15 +18,15 @@ from crdt.facts.solutions import (
 )
 from identity.schema import U63_MAX
 from protocols.auction.assignment import LotPrices, assign
-from protocols.auction.combinatorial.bids import Offer, Problem, list_bits, make_problem
+from protocols.auction.combinatorial.bids import WinnerProblem, XorBid, list_bits, make_problem
 from protocols.auction.combinatorial.canonical import compute_ties
 from protocols.auction.combinatorial.certificate import (
-    Certificate,
+    OptimalityCertificate,
     compute_bound,
     compute_gap_ppm,
     order_key,
 )
-from protocols.auction.combinatorial.simplex import Work
+from protocols.auction.combinatorial.simplex import WorkBudget
 from protocols.auction.combinatorial.vcg import Clearing
 
 Chosen = Sequence[ChosenBundle]
@@ -52,10 +52,10 @@ def assign_lots(
     )
 
 
-def pose(terms: AuctionTerms, bids: Sequence[AuctionBid]) -> Problem:
+def pose(terms: AuctionTerms, bids: Sequence[AuctionBid]) -> WinnerProblem:
     """Convert the bids of a combinatorial auction into the solver's optimisation problem."""
     offers = [
-        Offer(
+        XorBid(
             bid.bidder,
             bid.weight_ppm,
             tuple((sum(1 << lot for lot in bundle.lots), bundle.price) for bundle in bid.bundles),
@@ -65,7 +65,7 @@ def pose(terms: AuctionTerms, bids: Sequence[AuctionBid]) -> Problem:
     return make_problem(terms.direction, [lot.limit for lot in terms.lots], offers)
 
 
-def find_winners(problem: Problem, chosen: Chosen) -> tuple[int, ...] | None:
+def find_winners(problem: WinnerProblem, chosen: Chosen) -> tuple[int, ...] | None:
     """The indexes in `problem.entries` of the chosen bundles; None unless they can all win."""
     indexes = {
         (problem.offers[entry.offer].bidder, bytes(list_bits(entry.lots))): j
@@ -79,7 +79,7 @@ def find_winners(problem: Problem, chosen: Chosen) -> tuple[int, ...] | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class ProposedSolution:
     """A proposed solution: its winners, and optionally a proof of how near to the best they are."""
 
     winners: Chosen
@@ -87,7 +87,7 @@ class Candidate:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class SolutionVerdict:
     """How a candidate compares with the best so far: better winners, or a tighter bound."""
 
     better: bool
@@ -98,9 +98,9 @@ def judge(
     terms: AuctionTerms,
     bids: Sequence[AuctionBid],
     place: tuple[bytes, bytes],
-    candidate: Candidate,
-    standing: Candidate,
-) -> Verdict | None:
+    candidate: ProposedSolution,
+    standing: ProposedSolution,
+) -> SolutionVerdict | None:
     """Compare a submitted `candidate` with the best solution so far, `standing`.
 
     Winners are compared by total gain, then by tie values, then by their indexes. Returns None if
@@ -116,7 +116,7 @@ def judge(
     bound = _compute_proven_bound(problem, candidate.proof)
     former_bound = _compute_proven_bound(problem, standing.proof)
     is_tighter = bound is not None and (former_bound is None or bound < former_bound)
-    return Verdict(better, is_tighter)
+    return SolutionVerdict(better, is_tighter)
 
 
 def resolve(
@@ -124,7 +124,7 @@ def resolve(
     bids: Sequence[AuctionBid],
     place: tuple[bytes, bytes],
     work_max: int,
-    submitted: Candidate | None = None,
+    submitted: ProposedSolution | None = None,
 ) -> tuple[tuple[AuctionAward, ...], int]:
     """The awards of a combinatorial auction, and their greatest possible distance from the best
     allocation, in ppm (0 if they are proven best).
@@ -135,7 +135,7 @@ def resolve(
     and the auction's id.
     """
     problem = pose(terms, bids)
-    clearing = Clearing(problem, *place, Work(work_max))
+    clearing = Clearing(problem, *place, WorkBudget(work_max))
     solution = clearing.solve()
     winners = solution.winners
     bound = solution.bound
@@ -147,7 +147,7 @@ def resolve(
             winners = submitted_winners
         proven_bound = _compute_proven_bound(problem, submitted.proof)
         bound = bound if proven_bound is None else min(bound, proven_bound)
-    payments = clearing.price(winners, terms.pricing, Work(work_max))
+    payments = clearing.price(winners, terms.pricing, WorkBudget(work_max))
     awards = []
     for payment in payments:
         entry = problem.entries[payment.entry]
@@ -157,15 +157,15 @@ def resolve(
     return tuple(awards), compute_gap_ppm(problem.sum_gains(winners), bound)
 
 
-def _compute_proven_bound(problem: Problem, proof: SolutionProof | None) -> int | None:
+def _compute_proven_bound(problem: WinnerProblem, proof: SolutionProof | None) -> int | None:
     if proof is None:
         return None
     lots = tuple((priced.lot, priced.price) for priced in proof.lots)
     cliques = tuple((priced.entries, priced.price) for priced in proof.cliques)
-    return compute_bound(problem, Certificate(lots, cliques))
+    return compute_bound(problem, OptimalityCertificate(lots, cliques))
 
 
-def make_proof(certificate: Certificate) -> SolutionProof | None:
+def make_proof(certificate: OptimalityCertificate) -> SolutionProof | None:
     """The certificate in its wire format; None if it exceeds that format's limits."""
     fits = len(certificate.cliques) <= PROOF_CLIQUES_MAX and all(
         price <= U63_MAX for _, price in (*certificate.lots, *certificate.cliques)

@@ -18,8 +18,8 @@ from crdt.facts.auctions import BUNDLES_MAX, AuctionBid, AuctionEnded
 from crdt.facts.solutions import ChosenBundle
 from identity.errors import EconodeError
 from protocols.auction import bundles, mechanisms, open_prices
-from protocols.auction.clearing import Contest, NeedsSolution, Outcome, clear, has_rule
-from protocols.auction.several_lots import Candidate
+from protocols.auction.clearing import AuctionOutcome, Contest, NeedsSolution, clear, has_rule
+from protocols.auction.several_lots import ProposedSolution
 from protocols.genesis import AUCTION_WORK_MAX, PPM
 
 
@@ -27,7 +27,7 @@ class InvalidResult(EconodeError):
     """A result that does not follow from its inputs; the message says what is wrong."""
 
 
-def verify_auction(fact: AuctionEnded) -> Outcome:
+def verify_auction(fact: AuctionEnded) -> AuctionOutcome:
     """Recompute the outcome of an auction that is not tied to a task. Raises InvalidResult if it
     differs from the recorded outcome.
     """
@@ -54,18 +54,18 @@ def verify_auction(fact: AuctionEnded) -> Outcome:
     outcome = clear(contest)
     if isinstance(outcome, NeedsSolution):
         chosen = tuple(ChosenBundle(award.winner, award.lots) for award in fact.awards)
-        outcome = clear(replace(contest, submitted=Candidate(chosen, fact.proof)))
+        outcome = clear(replace(contest, submitted=ProposedSolution(chosen, fact.proof)))
     elif fact.proof is not None:
         raise InvalidResult("a proof where none was asked for")
-    assert isinstance(outcome, Outcome)  # nothing is left to be submitted
-    if outcome != Outcome(fact.awards, fact.gap_ppm):
+    assert isinstance(outcome, AuctionOutcome)  # nothing is left to be submitted
+    if outcome != AuctionOutcome(fact.awards, fact.gap_ppm):
         raise InvalidResult("other winners or payments follow from these bids")
     if terms.kind == "dutch" and outcome.awards and fact.bids != _make_expected_bids(fact, outcome):
         raise InvalidResult("the price at that time was another one")
     return outcome
 
 
-def verify_award(fact: Awarded) -> mechanisms.Award:
+def verify_award(fact: Awarded) -> mechanisms.UnitAward:
     """Recompute the winner and price of a task's auction. Raises InvalidResult if they differ from
     the recorded ones.
     """
@@ -75,14 +75,14 @@ def verify_award(fact: Awarded) -> mechanisms.Award:
         raise InvalidResult("a bid without a weight, or somebody bid twice")
     rule = mechanisms.award_first_price_reverse if fact.at_bid else mechanisms.award_reverse
     result = rule(bids, fact.budget, fact.seed, fact.task)
-    if result != [mechanisms.Award(fact.winner, fact.price)]:
+    if result != [mechanisms.UnitAward(fact.winner, fact.price)]:
         raise InvalidResult("another winner or payment follows from these bids")
     if fact.bid not in [bid.price for bid in fact.bids if bid.bidder == fact.winner]:
         raise InvalidResult("the winner's bid is another one")
     return result[0]
 
 
-def _make_expected_bids(fact: AuctionEnded, outcome: Outcome) -> tuple[AuctionBid, ...]:
+def _make_expected_bids(fact: AuctionEnded, outcome: AuctionOutcome) -> tuple[AuctionBid, ...]:
     """The bids that a dutch auction should have recorded: one, at the price in `outcome`."""
     single = bundles.make_single(outcome.awards[0].price)
     return (msgspec.structs.replace(fact.bids[0], bundles=single),)

@@ -24,7 +24,7 @@ OVERDUE_SECONDS = 600
 """A debt is overdue once the committee has been reachable for this long without its payment."""
 
 
-class Account(msgspec.Struct, frozen=True, array_like=True):
+class CallAccount(msgspec.Struct, frozen=True, array_like=True):
     """The signed total on account between two nodes, and how much of it the ledger has shown paid.
 
     `settled` counts the credits in the cell's present `series`, and `settled_before` those in cells
@@ -63,7 +63,7 @@ class Account(msgspec.Struct, frozen=True, array_like=True):
         return self.paid < self.awaited and self.waited_s >= OVERDUE_SECONDS
 
 
-def apply_payments(account: Account, books: Books) -> Account:
+def apply_payments(account: CallAccount, books: Books) -> CallAccount:
     """The account with the payments that the ledger shows. A ledger that lags changes nothing."""
     cell = count_prepaid(books.cells, account.buyer, account.seller, PURPOSE)
     series, settled = divmod(cell, SERIES_UNIT)
@@ -75,7 +75,7 @@ def apply_payments(account: Account, books: Books) -> Account:
     return replace(account, series=series, settled=settled, settled_before=before)
 
 
-def drop_lost_payments(account: Account, books: Books) -> Account:
+def drop_lost_payments(account: CallAccount, books: Books) -> CallAccount:
     """The account without the payments that a ledger has lost by going back to `books`."""
     cell = count_prepaid(books.cells, account.buyer, account.seller, PURPOSE)
     series, settled = divmod(cell, SERIES_UNIT)
@@ -88,7 +88,7 @@ def drop_lost_payments(account: Account, books: Books) -> Account:
     return replace(account, series=series, settled=settled, settled_before=before, waited_s=0)
 
 
-def add_waiting_time(account: Account, seconds: int) -> Account:
+def add_waiting_time(account: CallAccount, seconds: int) -> CallAccount:
     """The account after `seconds` in which its buyer could have settled it."""
     if not account.owed or account.is_overdue:
         return account

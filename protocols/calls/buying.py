@@ -9,7 +9,7 @@ from identity.keys import PrivateKey
 from protocols.calls.messages import Bill, Charge
 from protocols.calls.metering import OUTPUT_TOKENS_USUAL, ByteMeter, TokenMeter
 from protocols.calls.rates import MICRO, Rates, round_up
-from protocols.calls.tabs import UNSPENT_MAX, Cover, Terms
+from protocols.calls.tabs import UNSPENT_MAX, Cover, TabTerms
 
 SPARE_MIN = 20
 """A new seller is prepaid this many credits more than the first call can cost."""
@@ -20,7 +20,7 @@ class Tab:
     always suffices for both.
     """
 
-    def __init__(self, terms: Terms, key: PrivateKey, cover: int = 0) -> None:
+    def __init__(self, terms: TabTerms, key: PrivateKey, cover: int = 0) -> None:
         self.terms = terms
         self._key = key
         self.cover = cover

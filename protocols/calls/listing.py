@@ -7,13 +7,13 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from crdt.facts import OfferedCapability
 from crdt.facts.resources import Resources
 from crdt.items import CAPABILITIES_MAX, VALUE_BYTES_MAX
 from identity import schema
 
-LISTING = Place("econode", "listing")
+LISTING = DataAddress("econode", "listing")
 """The namespace and the key of the listing."""
 
 

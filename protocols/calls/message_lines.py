@@ -3,7 +3,7 @@
 import msgspec
 
 
-class Block(msgspec.Struct, frozen=True):
+class ContentBlock(msgspec.Struct, frozen=True):
     """A content block, a piece of one, or the `delta` that ends a message."""
 
     text: str | None = None
@@ -22,15 +22,15 @@ class MessageLine(msgspec.Struct, frozen=True):
 
     type: str = ""
     index: int = 0
-    content: list[Block] | None = None
-    content_block: Block | None = None
-    delta: Block | None = None
+    content: list[ContentBlock] | None = None
+    content_block: ContentBlock | None = None
+    delta: ContentBlock | None = None
 
     @property
     def is_last(self) -> bool:
         return self.type in ("message", "message_delta")
 
-    def list_blocks(self) -> list[Block]:
+    def list_blocks(self) -> list[ContentBlock]:
         if self.type == "message":
             return self.content or []
         blocks = {"content_block_start": self.content_block, "content_block_delta": self.delta}

@@ -25,7 +25,7 @@ WINDOW_MAX = 512
 WATCH_MS = 60_000
 DETAIL_CHARS_MAX = 1_024
 REPORT_BYTES_MAX = 8_192
-ANY_WARE = bytes(32)
+ANY_PRODUCT = bytes(32)
 """Asks for a quote of anything that the seller would sell now, preferably run time."""
 RUN_ID_BYTES = 16
 RUNS_MAX = 4_096

@@ -108,7 +108,7 @@ class ByteMeter:
         return min(inputs, self.inputs_max), min(outputs, self.outputs_max, self.outputs_seen)
 
 
-class Asked(msgspec.Struct, frozen=True):
+class PricedRequest(msgspec.Struct, frozen=True):
     """The fields of a request to a model that bear on its price."""
 
     model: str
@@ -153,7 +153,7 @@ class ToolCall(msgspec.Struct, frozen=True):
     function: _Function | None = None
 
 
-class Said(msgspec.Struct, frozen=True):
+class ModelMessage(msgspec.Struct, frozen=True):
     """A model's message, or a piece of one."""
 
     content: str | None = None
@@ -164,12 +164,12 @@ class Said(msgspec.Struct, frozen=True):
     function_call: msgspec.Raw = _NULL
 
 
-class Choice(msgspec.Struct, frozen=True):
+class OutputChoice(msgspec.Struct, frozen=True):
     """One answer in a line of output."""
 
     text: str | None = None
-    delta: Said | None = None
-    message: Said | None = None
+    delta: ModelMessage | None = None
+    message: ModelMessage | None = None
     finish_reason: str | None = None
     stop_reason: msgspec.Raw = _NULL
     matched_stop: msgspec.Raw = _NULL
@@ -177,10 +177,10 @@ class Choice(msgspec.Struct, frozen=True):
 
 
 class _Event(msgspec.Struct, frozen=True):
-    choices: list[Choice] | None = None
+    choices: list[OutputChoice] | None = None
 
 
-_REQUEST_DECODER = msgspec.json.Decoder(Asked)
+_REQUEST_DECODER = msgspec.json.Decoder(PricedRequest)
 _EVENT_DECODER = msgspec.json.Decoder(_Event)
 _MESSAGE_LINE_DECODER = msgspec.json.Decoder(MessageLine)
 _RERANK_DECODER = msgspec.json.Decoder(_Ranked)
@@ -202,7 +202,7 @@ class TokenMeter(ByteMeter):
         if not paths:
             raise InvalidSchema(f"expected one of {', '.join(PATHS)} on the first line")
         self.path = paths[0]
-        self.request: Asked = decode_request(_REQUEST_DECODER, self.body)
+        self.request: PricedRequest = decode_request(_REQUEST_DECODER, self.body)
         if 0 in (self.request.max_tokens, self.request.max_completion_tokens):
             raise InvalidSchema("expected a limit of at least 1 token, got 0")
         choices = self.request.count_choices() if self.path in _GENERATING_PATHS else 0
@@ -296,7 +296,7 @@ def decode_request(decoder: msgspec.json.Decoder[Any], body: bytes) -> Any:
     return _decode(decoder, body, BRACKETS_MAX)
 
 
-def read_choices(line: bytes) -> list[Choice]:
+def read_choices(line: bytes) -> list[OutputChoice]:
     """The choices in one line of a model's output. Raises InvalidSchema."""
     return _decode(_EVENT_DECODER, line, 4 * BRACKETS_MAX).choices or []
 
@@ -317,7 +317,7 @@ def measure_message_line(line: MessageLine) -> int:
     return tokens
 
 
-def measure_choice(choice: Choice) -> int:
+def measure_choice(choice: OutputChoice) -> int:
     """The most tokens that the text of a choice can have."""
     message = choice.delta or choice.message
     texts = [choice.text]
@@ -331,7 +331,7 @@ def measure_choice(choice: Choice) -> int:
     return sum(len(text.encode()) for text in texts if text) + FRAME_TOKENS * frames
 
 
-def _measure_function_call(choice: Choice) -> int:
+def _measure_function_call(choice: OutputChoice) -> int:
     """The most tokens in a choice's `function_call`, the older form of a tool call."""
     message = choice.delta or choice.message
     if message is None or message.function_call is _NULL:

@@ -34,7 +34,7 @@ class TabBalance(NamedTuple):
     left_ms: int
 
 
-class Funds(NamedTuple):
+class BuyerFunds(NamedTuple):
     """The buyer's free credits, its limit on unspent cover, and the fee of an operation."""
 
     free: int
@@ -43,7 +43,7 @@ class Funds(NamedTuple):
 
 
 def plan_reserves(
-    recent: Sequence[bytes], tabs: Mapping[bytes, TabBalance], funds: Funds
+    recent: Sequence[bytes], tabs: Mapping[bytes, TabBalance], funds: BuyerFunds
 ) -> dict[bytes, int]:
     """The credits to add now to each seller's tab.
 

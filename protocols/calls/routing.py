@@ -29,7 +29,7 @@ WRONG_WORK_FACTOR = 6
 
 
 @dataclass(slots=True)
-class SellerRecord:
+class CallExperience:
     """A buyer's experience with one seller of one capability or model."""
 
     seller: bytes
@@ -129,8 +129,8 @@ def compute_retry_price_max(first: int) -> int:
 
 
 def choose(
-    priced: Sequence[tuple[SellerRecord, int]], now_ms: int, familiar: bytes | None = None
-) -> SellerRecord | None:
+    priced: Sequence[tuple[CallExperience, int]], now_ms: int, familiar: bytes | None = None
+) -> CallExperience | None:
     """Choose the seller for a call from (record, price) pairs. None means that no suitable seller
     is free, and the caller should wait for a call to end.
 
@@ -151,7 +151,7 @@ def choose(
         default=0,
     )
 
-    def rank(record: SellerRecord, price: int) -> int:
+    def rank(record: CallExperience, price: int) -> int:
         is_known = record.under_way or now_ms < record.measured_ms + HISTORY_MS
         latency_us = record.first_byte_us if is_known and record.first_byte_us else fastest
         return record.rank(price, now_ms) * (FIRST_BYTE_US_FLOOR + latency_us)

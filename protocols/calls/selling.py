@@ -11,7 +11,7 @@ from typing import NamedTuple
 from identity.errors import InvalidSchema
 from protocols.bounded import put_newest
 from protocols.calls.messages import WINDOW_MAX
-from protocols.calls.tabs import Terms
+from protocols.calls.tabs import TabTerms
 
 WINDOW_MIN = 4
 DEBTORS_MAX = 4_096
@@ -40,7 +40,7 @@ class SellerTab:
     """The seller's account of one tab during one session. `calls` and `amount` are the highest
     total that the buyer has signed, and `signed` is its statement."""
 
-    def __init__(self, terms: Terms) -> None:
+    def __init__(self, terms: TabTerms) -> None:
         self.terms = terms
         self.calls = 0
         self.amount = 0

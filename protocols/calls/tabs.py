@@ -68,7 +68,7 @@ def read_cover(books: Books, buyer: bytes, seller: bytes) -> Cover:
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class TabTerms:
     """Identifies one tab, and signs and verifies its totals, which are valid for no other tab."""
 
     network: bytes

@@ -3,7 +3,7 @@
 from statistics import fmean
 
 from protocols.calls.messages import RunBid
-from protocols.sharing.queue import Claim, FairQueue
+from protocols.sharing.queue import FairQueue, ResourceClaim
 
 _FULL_PRICE_LOAD = 2.0
 """The rate reaches its ceiling when as many cores are waited for as the machine has."""
@@ -48,7 +48,7 @@ def _count_borrowed(queue: FairQueue) -> int:
     return round(sum(max(0.0, (claim.used_cores or 0) - claim.cores) for claim in running))
 
 
-def _estimate_rest_s(queue: FairQueue, claim: Claim, now: float) -> float:
+def _estimate_rest_s(queue: FairQueue, claim: ResourceClaim, now: float) -> float:
     age_s = now - claim.started_at
     rests = [length_s - age_s for length_s in queue.lengths if length_s > age_s]
     return fmean([*rests, max(age_s, _UNKNOWN_LENGTH_SECONDS)])

@@ -10,8 +10,8 @@ from typing import NamedTuple
 from econode.exec.formats.manifest import (
     ENTRIES_MAX,
     MANIFEST_BYTES_MAX,
-    Entry,
-    Kind,
+    EntryKind,
+    ManifestEntry,
     describe_version,
     list_parents,
 )
@@ -22,12 +22,12 @@ from identity.errors import InvalidSchema
 class Inheritance(NamedTuple):
     """The last change to each path, and the paths with versions of which none is clearly last."""
 
-    changes: dict[bytes, Entry]
+    changes: dict[bytes, ManifestEntry]
     conflicts: list[bytes]
 
 
 def merge(
-    jobs: Sequence[Iterable[Entry]],
+    jobs: Sequence[Iterable[ManifestEntry]],
     edited: Mapping[bytes, bytes],
     unordered: Collection[tuple[int, int]] = (),
 ) -> Inheritance:
@@ -38,12 +38,12 @@ def merge(
     was sent. That is a conflict, unless it is just what a predecessor has delivered. So are two
     versions of jobs that are `unordered`, since neither has seen the other's.
     """
-    changes: dict[bytes, Entry] = {}
+    changes: dict[bytes, ManifestEntry] = {}
     conflicts = set[bytes]()
     delivered = set[bytes]()
     makers: dict[bytes, int] = {}
     for number, entries in enumerate(jobs):
-        own: dict[bytes, Entry] = {}
+        own: dict[bytes, ManifestEntry] = {}
         for entry in entries:
             if is_version_control(entry.path):  # such changes never come back either
                 continue
@@ -62,24 +62,28 @@ def merge(
     return Inheritance(changes, sorted(conflicts))
 
 
-def lay_over(base: Mapping[bytes, Entry], changes: Iterable[Entry]) -> dict[bytes, Entry]:
+def lay_over(
+    base: Mapping[bytes, ManifestEntry], changes: Iterable[ManifestEntry]
+) -> dict[bytes, ManifestEntry]:
     """A project's entries after the changes. A folder stays as long as it has content.
 
     Raises InvalidSchema.
     """
     changed = {entry.path: entry for entry in changes}
-    leaves = {path for path, entry in changed.items() if entry.kind in (Kind.FILE, Kind.LINK)}
+    leaves = {
+        path for path, entry in changed.items() if entry.kind in (EntryKind.FILE, EntryKind.LINK)
+    }
     entries = {
         path: entry
         for path, entry in {**base, **changed}.items()
-        if entry.kind is not Kind.DELETED and leaves.isdisjoint(list_parents(path))
+        if entry.kind is not EntryKind.DELETED and leaves.isdisjoint(list_parents(path))
     }
     folders = {b""}
     path_bytes = 0
     for path in list(entries):
         while (path := path.rpartition(b"/")[0]) not in folders:
             folders.add(path)
-            entries[path] = Entry(path, Kind.FOLDER)
+            entries[path] = ManifestEntry(path, EntryKind.FOLDER)
             path_bytes += len(path)
         # A small manifest can imply a hundred times as many folders as it lists.
         if path_bytes > MANIFEST_BYTES_MAX or len(folders) > ENTRIES_MAX:

@@ -1,6 +1,6 @@
 """The one rule that places the inputs of every sweep, attended or detached.
 
-`Placement.decide` changes only the record. Its caller stores that, and then tells the sellers.
+`SweepPlacement.decide` changes only the record. Its caller stores that, and then tells the sellers.
 In order, it
 
 1. takes inputs from a machine that has been unreachable for long, if they may be repeated;
@@ -57,7 +57,7 @@ def deal_by_trust(count: int, sizes: Sequence[int], trusts: Sequence[int]) -> li
 
 
 @dataclass
-class View:
+class SlotView:
     """What the buyer has last seen of one place. It is not stored.
 
     `unreachable_s` counts only while the buyer reaches some other place, so that its own broken
@@ -82,10 +82,10 @@ class View:
     """See `compute_trust`."""
 
 
-class Placement:
+class SweepPlacement:
     """One look at a sweep. Make a new one after any change to the record or the views."""
 
-    def __init__(self, sweep: SweepRecord, views: Mapping[Array, View], now_s: float) -> None:
+    def __init__(self, sweep: SweepRecord, views: Mapping[Array, SlotView], now_s: float) -> None:
         self._sweep = sweep
         self._views = views
         self._now_s = now_s

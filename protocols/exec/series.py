@@ -5,14 +5,14 @@ from typing import NamedTuple
 from econode.exec.formats.queue_messages import (
     PRICE_POINTS_MAX,
     USAGE_STEPS_MAX,
-    PricePoint,
-    Usage,
+    RatePoint,
+    RunUsage,
 )
 
 PRICES_KEPT_MS = 86_400_000
 
 
-def extend_usage(usage: Usage, passed_ms: int, cpu_ms: int, memory_bytes: int) -> Usage:
+def extend_usage(usage: RunUsage, passed_ms: int, cpu_ms: int, memory_bytes: int) -> RunUsage:
     """Add a measurement, whose CPU time is spread evenly over the time that has passed."""
     end_ms = usage.ran_ms + passed_ms
     while end_ms > USAGE_STEPS_MAX * usage.step_ms:
@@ -27,16 +27,16 @@ def extend_usage(usage: Usage, passed_ms: int, cpu_ms: int, memory_bytes: int) -
         steps.append((earlier_cpu_ms + part_cpu_ms, max(earlier_bytes, memory_bytes)))
         cpu_ms -= part_cpu_ms
         at_ms += part_ms
-    return Usage(usage.step_ms, end_ms, tuple(steps))
+    return RunUsage(usage.step_ms, end_ms, tuple(steps))
 
 
-def _halve_resolution(usage: Usage) -> Usage:
+def _halve_resolution(usage: RunUsage) -> RunUsage:
     pairs = [usage.steps[index : index + 2] for index in range(0, len(usage.steps), 2)]
     steps = [(sum(cpu for cpu, _ in pair), max(size for _, size in pair)) for pair in pairs]
-    return Usage(2 * usage.step_ms, usage.ran_ms, tuple(steps))
+    return RunUsage(2 * usage.step_ms, usage.ran_ms, tuple(steps))
 
 
-def list_busy_cores(usage: Usage) -> list[float]:
+def list_busy_cores(usage: RunUsage) -> list[float]:
     """The mean number of busy cores in each step. The last step may be short."""
     return [
         cpu_ms / max(1, min(usage.step_ms, usage.ran_ms - index * usage.step_ms))
@@ -50,7 +50,7 @@ class _Change(NamedTuple):
     load_percent: float
 
 
-class PriceHistory:
+class RateHistory:
     """The changes of a day. If they are too many, the shortest periods merge into their mean."""
 
     def __init__(self) -> None:
@@ -74,8 +74,8 @@ class PriceHistory:
         load = first.load_percent + weight * (second.load_percent - first.load_percent)
         changes[index : index + 2] = [_Change(first.at_ms, rate, load)]
 
-    def list_points(self, now_ms: int) -> tuple[PricePoint, ...]:
+    def list_points(self, now_ms: int) -> tuple[RatePoint, ...]:
         return tuple(
-            PricePoint(min(now_ms - at_ms, PRICES_KEPT_MS), round(rate), round(load))
+            RatePoint(min(now_ms - at_ms, PRICES_KEPT_MS), round(rate), round(load))
             for at_ms, rate, load in self._changes
         )

@@ -20,7 +20,7 @@ from collections.abc import Collection, Iterable, Mapping
 import msgspec
 
 from econode.exec.formats.messages import Outcome
-from econode.exec.formats.queue_messages import Tally
+from econode.exec.formats.queue_messages import StageCounts
 
 HOME = b""
 """Stands for the buyer's own machine, where others have a key."""
@@ -28,7 +28,7 @@ ANYWHERE = -1
 FORGOTTEN = Outcome(failure="the partner no longer has it")
 
 
-class Ending(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class InputEnding(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """How an input has ended, in the array with this index."""
 
     array: int
@@ -57,7 +57,7 @@ class Array(msgspec.Struct, eq=False):
     unsent: list[list[int]] = []
     leaving: list[int] = []
     target: int = 0
-    tally: Tally = Tally()
+    tally: StageCounts = StageCounts()
     has_refused: bool = False
     is_closed: bool = False
     has_ended: bool = False
@@ -117,7 +117,7 @@ class SweepRecord(msgspec.Struct, eq=False):
     unplaced: list[int] = []
     failed_at: dict[int, list[bytes]] = {}
     """By input: the machines that have failed it."""
-    endings: dict[int, Ending] = {}
+    endings: dict[int, InputEnding] = {}
     withdrawals: int = 0
     awaits_inputs: bool = False
     """Whether the jobs before it may still bring other inputs. Its arrays then stay open."""
@@ -239,7 +239,7 @@ class SweepRecord(msgspec.Struct, eq=False):
         number = self.arrays.index(array)
         returned = []
         for index, outcome in outcomes.items():
-            ending = Ending(
+            ending = InputEnding(
                 number,
                 outcome.exit_code,
                 outcome.failure,

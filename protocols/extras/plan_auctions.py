@@ -1,5 +1,5 @@
-"""Plans an account's bids in general auctions from its standing orders (`Want`s), and reveals its
-sealed bids.
+"""Plans an account's bids in general auctions from its standing orders (`StandingOrder`s), and
+reveals its sealed bids.
 
 Salts are derived from the account's secret. The caller passes in the sealed bids, and stores each
 on disk before it sends the commitment: a bid made by hand cannot be computed again, and a bidder
@@ -18,7 +18,7 @@ from crdt.facts.auctions import AuctionPhase, BundleBid
 from protocols.agents.inventories import find_word
 from protocols.agents.strategies import Decision, SeededChance, View, Worth
 from protocols.auction.commit_reveal import compute_auction_commitment
-from protocols.extras.wants import Want, find_want
+from protocols.extras.wants import StandingOrder, find_want
 from protocols.ledger.auction_model import OPEN_PHASES, AuctionView
 from protocols.ledger.auctions.terms import compute_bid_deposit, count_bidders_max
 from protocols.ledger.operations.auctions import (
@@ -51,12 +51,12 @@ class Act:
     auction: bytes
     body: AnyBody
     bundles: Bundles = ()
-    want: Want | None = None
+    want: StandingOrder | None = None
     deposit: int = 0
 
 
 @dataclass(slots=True)
-class Plan:
+class AuctionPlan:
     """The operations to submit now, and the agreed time at which to plan again because a dutch
     auction's price will have become acceptable.
     """
@@ -66,7 +66,7 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class Trader:
+class AuctionTrader:
     """Plans one account's bids in one committee.
 
     If `passes` is set, the account explicitly declines to bid in auctions that invite it but offer
@@ -76,7 +76,7 @@ class Trader:
     committee: Committee
     me: bytes
     secret: bytes
-    wants: tuple[Want, ...] = ()
+    wants: tuple[StandingOrder, ...] = ()
     passes: bool = False
 
     def plan(
@@ -87,7 +87,7 @@ class Trader:
         now_ms: int,
         pending: Sequence[Operation] = (),
         reserved: Reserved | None = None,
-    ) -> Plan:
+    ) -> AuctionPlan:
         """Plan the reveals and bids that are due.
 
         `left`: the units that each want may still trade, by name. `now_ms`: the expected agreed
@@ -98,7 +98,7 @@ class Trader:
         submitted = {
             response for operation in pending if (response := find_word(operation)) is not None
         }
-        plan = Plan()
+        plan = AuctionPlan()
         plan.acts += self._plan_reveals(state, sealed, submitted)
         self._plan_bids(state, dict(left), reserved or {}, now_ms, submitted, plan)
         return plan
@@ -139,7 +139,7 @@ class Trader:
         reserved: Reserved,
         now_ms: int,
         submitted: set[Said],
-        plan: Plan,
+        plan: AuctionPlan,
     ) -> None:
         if not self.wants and not self.passes:
             return
@@ -176,7 +176,7 @@ class Trader:
         units_left: dict[str, int],
         now_ms: int,
         free_credits: int,
-        plan: Plan,
+        plan: AuctionPlan,
     ) -> Act | None:
         # If the account has bid here before (english auction), its units are already reserved, so
         # `units_left` does not limit a higher bid.
@@ -202,7 +202,7 @@ class Trader:
         self,
         state: EconomyState,
         auction_view: AuctionView,
-        want: Want,
+        want: StandingOrder,
         worth: tuple[Worth, ...],
         now_ms: int,
         free_credits: int,
@@ -227,10 +227,10 @@ class Trader:
         self,
         state: EconomyState,
         auction_view: AuctionView,
-        want: Want,
+        want: StandingOrder,
         decision: Decision,
         now_ms: int,
-        plan: Plan,
+        plan: AuctionPlan,
     ) -> Act | None:
         bundles = decision.bundles
         terms = auction_view.terms
@@ -301,5 +301,5 @@ def count_units(bundles: Bundles) -> int:
     return max((len(bundle.lots) for bundle in bundles), default=0)
 
 
-def _reserve_units(units_left: dict[str, int], want: Want, bundles: Bundles) -> None:
+def _reserve_units(units_left: dict[str, int], want: StandingOrder, bundles: Bundles) -> None:
     units_left[want.name] = units_left.get(want.name, want.units_max) - count_units(bundles)

@@ -13,7 +13,7 @@ from crdt.facts.amendments import Amendment
 from protocols.ledger.books import Books
 from protocols.ledger.members.amendments import CONSENTS_MAX, check_consent, list_pending_consents
 from protocols.ledger.operations.amendments import ConsentAmendment
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 DAY_MS = 86_400_000
 
@@ -51,7 +51,7 @@ def choose_consent(
             not amendment.allowances
             or _is_within_daily_limit(books, [*own_consents, amendment], daily_max)
         ):
-            with suppress(Refused):
+            with suppress(OperationRefused):
                 body = ConsentAmendment(amendment, True)
                 check_consent(books, me, body)
                 return body

@@ -14,7 +14,7 @@ from protocols.agents.strategies import Strategy, Worth
 
 
 @dataclass(frozen=True, slots=True)
-class Want:
+class StandingOrder:
     """A standing order for the lots whose names match shell patterns, at a value or cost of
     `amount`.
 
@@ -34,8 +34,8 @@ class Want:
 
 
 def find_want(
-    wants: Sequence[Want], terms: AuctionTerms, left: dict[str, int]
-) -> tuple[Want, tuple[Worth, ...]] | None:
+    wants: Sequence[StandingOrder], terms: AuctionTerms, left: dict[str, int]
+) -> tuple[StandingOrder, tuple[Worth, ...]] | None:
     """The first want that the auction can serve, with the worth of its lots. `left` gives the units
     that each want may still trade, by its name.
     """
@@ -49,7 +49,7 @@ def find_want(
     return None
 
 
-def _list_worth(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Worth]:
+def _list_worth(want: StandingOrder, terms: AuctionTerms, units_left: int) -> Iterator[Worth]:
     if terms.kind != "combinatorial":
         if len(want.lots) == 1:
             for index in _match(want.lots[0], terms, range(len(terms.lots))):
@@ -61,7 +61,9 @@ def _list_worth(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Wo
         yield Worth(bytes(chosen), want.amount, _sum_limits(terms, chosen))
 
 
-def _list_combinations(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Worth]:
+def _list_combinations(
+    want: StandingOrder, terms: AuctionTerms, units_left: int
+) -> Iterator[Worth]:
     """Yield a bundle for every set of up to `units_left` matching lots, the smallest first. Each
     set needs a bundle of its own, because a bidder wins at most one bundle.
     """
@@ -71,7 +73,7 @@ def _list_combinations(want: Want, terms: AuctionTerms, units_left: int) -> Iter
             yield Worth(bytes(lots), want.amount * count, _sum_limits(terms, lots))
 
 
-def _choose_lot_per_pattern(want: Want, terms: AuctionTerms) -> list[int] | None:
+def _choose_lot_per_pattern(want: StandingOrder, terms: AuctionTerms) -> list[int] | None:
     """The first matching lot for each pattern, each lot used once; None if a pattern finds none."""
     chosen: list[int] = []
     for pattern in want.lots:

@@ -6,8 +6,8 @@ capability is a type of task, and an `agent` is a seller.
 
 from crdt.facts.tasks import SLOTS_MAX
 from protocols.ledger.books import Books
-from protocols.ledger.seller_model import Agent
-from protocols.ledger.sellers import Seller, Sellers, Status, make_seller
+from protocols.ledger.seller_model import SellerAccount
+from protocols.ledger.sellers import IndexedSeller, SellerIndex, Status, make_seller
 from protocols.ledger.task_stages import CLAIM_PARTS
 
 
@@ -24,7 +24,7 @@ def count_awards_max(books: Books, key: bytes) -> int:
     )
 
 
-def set_offer(books: Books, key: bytes, agent: Agent) -> None:
+def set_offer(books: Books, key: bytes, agent: SellerAccount) -> None:
     """Put a seller's offer into the index, in place of its former one."""
     former = books.agents.get(key)
     for capability in former.capabilities if former else ():
@@ -39,14 +39,14 @@ def set_offer(books: Books, key: bytes, agent: Agent) -> None:
     books.mark_seller_changed(key)
 
 
-def get_sellers(books: Books) -> Sellers:
+def get_sellers(books: Books) -> SellerIndex:
     """The index of eligible sellers, brought up to date."""
     while books.changed:
         _reindex_seller(books, books.changed.pop())
     return books.sellers
 
 
-def find_available_offer(books: Books, key: bytes, capability: bytes) -> Seller | None:
+def find_available_offer(books: Books, key: bytes, capability: bytes) -> IndexedSeller | None:
     """The seller's present offer of the capability, if it has unreserved capacity for it."""
     get_sellers(books)
     for seller, status in books.index_entries.get(key, ()):

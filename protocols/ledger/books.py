@@ -24,18 +24,18 @@ from crdt.stake import StakeView
 from protocols.genesis import Founding, Parameters
 from protocols.ledger.amendment_model import Allowance, AmendedRates, Consent, amend
 from protocols.ledger.bridge_model import Border, Vouched
-from protocols.ledger.cells.store import Cells
+from protocols.ledger.cells.store import CellStore
 from protocols.ledger.committee_model import Announced, ClockReport, Formed, Proposal
 from protocols.ledger.duties import Duty, list_kinds, make_duty
 from protocols.ledger.market_model import Market, Variable
 from protocols.ledger.named_rules import Rules, get_rules
 from protocols.ledger.operations.operation import StorageReceipt
 from protocols.ledger.polls.model import Poll
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.roll import Roll
 from protocols.ledger.seat_model import Seating
-from protocols.ledger.seller_model import Agent, Strike
-from protocols.ledger.sellers import Seller, Sellers, Status
+from protocols.ledger.seller_model import SellerAccount, Strike
+from protocols.ledger.sellers import IndexedSeller, SellerIndex, Status
 from protocols.ledger.stages import Stages
 from protocols.ledger.tabs.store import HeldTabs
 from protocols.ledger.task_model import Pool, Task
@@ -104,7 +104,7 @@ class Books(Stages):
         self.seed = bytes(32)
         """Digest of the batch under execution."""
         self.nonces: dict[bytes, int] = {}
-        self.agents: dict[bytes, Agent] = {}
+        self.agents: dict[bytes, SellerAccount] = {}
         self.strikes: dict[tuple[bytes, bytes], Strike] = {}  # the oldest first; see `strikes.py`
         self.holders: dict[bytes, tuple[bytes, ...]] = {}  # the oldest first; see `holders.py`
         self.queue: dict[bytes, OrderedDict[int, Task]] = {}
@@ -114,7 +114,7 @@ class Books(Stages):
         self.pools: dict[bytes, Pool] = {}
         """Bonus pools whose tasks have not all ended, by id."""
         self.unbondings = Unbondings()
-        self.cells = Cells()
+        self.cells = CellStore()
         self.proposals: dict[bytes, Proposal] = {}
         self.formed: dict[bytes, Formed] = {}
         """Committees that this one formed, by id, in the order they were formed."""
@@ -157,8 +157,8 @@ class Books(Stages):
         `statefile_tables.py`."""
         self.unsorted: set[bytes] = set()
         """Capabilities whose entry in `offering` is not in the order of its keys."""
-        self.sellers, self._ascending = Sellers(), SortedKeysCache()
-        self.index_entries: dict[bytes, list[tuple[Seller, Status]]] = {}
+        self.sellers, self._ascending = SellerIndex(), SortedKeysCache()
+        self.index_entries: dict[bytes, list[tuple[IndexedSeller, Status]]] = {}
         """Each seller's entries in `sellers`. Read both through `availability.py`."""
         self.roll = Roll()
         """A delayed copy of the index of sellers, from which bidders are drawn (`roll.py`). It is
@@ -255,9 +255,10 @@ class Books(Stages):
         return self._fee is not None
 
     def require_free(self, account: bytes, amount: int) -> None:
-        """Raise Refused unless the account can spend `amount` beside the fee it still owes."""
+        """Raise OperationRefused unless the account can spend `amount` beside the fee it still
+        owes."""
         if self.stake.get(account, "free") < amount + self.get_owed(account, "free"):
-            raise Refused("insufficient_credits")
+            raise OperationRefused("insufficient_credits")
 
     def count_task_credits(self, account: bytes) -> int:
         """The credits that the account can spend on tasks now or soon: its free credits and its

@@ -17,13 +17,13 @@ from protocols.ledger.operations.operation import Operation, StorageReceipt
 from protocols.ledger.semantics import SUPPORTED, UnsupportedSemantics
 from protocols.ledger.state import EconomyState, OrderedOperation
 from protocols.ledger.task_rules.rows import make_task_row
-from protocols.pbft.application import Outcome
+from protocols.pbft.application import BatchOutcome
 from protocols.pbft.committee import Committee
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.state_tree import digest_state
 
 CheckReceipt = Callable[[bytes], tuple[bytes, StorageReceipt]]
-AfterBatch = Callable[[bytes, Sequence[Request], log.Entry, Sequence[Fact]], None]
+AfterBatch = Callable[[bytes, Sequence[VerifiedOperation], log.Entry, Sequence[Fact]], None]
 """A callback that gets a batch's digest, its operations, its log entry and that entry's facts."""
 
 
@@ -75,14 +75,14 @@ class Chain:
     def admit(self, signer: bytes, operation: Operation) -> str | None:
         return self.state.admit(signer, operation)
 
-    def awaits_company(self, requests: Iterable[Request]) -> bool:
+    def awaits_company(self, requests: Iterable[VerifiedOperation]) -> bool:
         """Whether the primary should wait for related operations before it proposes these."""
         pairs = ((request.signer, request.operation) for request in requests)
         return awaits_company(self.state.books, pairs, self._last_facts)
 
     def execute(
-        self, position: int, time_ms: int, digest: bytes, requests: Sequence[Request]
-    ) -> Outcome:
+        self, position: int, time_ms: int, digest: bytes, requests: Sequence[VerifiedOperation]
+    ) -> BatchOutcome:
         """Execute a batch and make its log entry. Raises UnsupportedSemantics if this program does
         not know the committee's version of the rules.
         """
@@ -100,7 +100,7 @@ class Chain:
         self._head = entry.header.hash()
         if self.after_batch is not None:
             self.after_batch(digest, requests, entry, facts)
-        return Outcome(entry, facts)
+        return BatchOutcome(entry, facts)
 
     def dump_state(self) -> bytes:
         return self.state.dump()

@@ -75,7 +75,7 @@ from protocols.ledger.operations.variables import (
     SetVariable,
 )
 from protocols.ledger.polls import rules as polls
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.tabs import rules as tabs
 from protocols.ledger.task_rules import (
     bidding,
@@ -129,8 +129,8 @@ function that executes one.
 
 
 def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:  # noqa: C901 (one branch for each type)
-    """Execute an operation, and return its rejected items as (index, reason). Raises Refused if the
-    whole operation is refused.
+    """Execute an operation, and return its rejected items as (index, reason). Raises
+    OperationRefused if the whole operation is refused.
     """
     match ordered.operation.body:
         case Accuse() as body:
@@ -238,6 +238,6 @@ def _execute_items[T](
     for index, item in enumerate(items):
         try:
             handle(books, ordered.signer, item)
-        except Refused as refused:
+        except OperationRefused as refused:
             rejected.append((index, refused.reason))
     return rejected

@@ -62,7 +62,7 @@ class EvidenceFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class AllegedOffence:
     """The offence that evidence alleges: `offender` signed twice for `slot`. `committee` and
     `epoch` identify the members whose keys verify it; both are empty for a peer's log, which needs
     only that peer's key.
@@ -83,7 +83,7 @@ class Claim:
         return self.slot[-1]
 
 
-def read_claim(evidence: Evidence, network: bytes) -> Claim:
+def read_claim(evidence: Evidence, network: bytes) -> AllegedOffence:
     """Parse the offence that `evidence` alleges, without checking signatures. Raises InvalidBytes
     if the two statements do not contradict each other."""
     if evidence.kind != "votes":
@@ -92,7 +92,7 @@ def read_claim(evidence: Evidence, network: bytes) -> Claim:
     if pair.committee != evidence.subject:
         raise InvalidSchema("votes of another committee than the one that is named")
     offence = pair.name(network)
-    return Claim(
+    return AllegedOffence(
         offence.id, "votes", offence.offender, pair.committee, pair.epoch, pair.kind, pair.slot
     )
 
@@ -101,7 +101,7 @@ FindCommittee = Callable[[bytes, int], Committee | None]
 """The members of a committee (id, epoch), or None when they are not known."""
 
 
-def check(evidence: Evidence, network: bytes, find: FindCommittee) -> Claim:
+def check(evidence: Evidence, network: bytes, find: FindCommittee) -> AllegedOffence:
     """Verify evidence, and return the offence that it proves. Raises InvalidBytes if it proves
     none, or UnknownMembers if the members of its committee and epoch are not known."""
     claim = read_claim(evidence, network)
@@ -122,7 +122,7 @@ def check(evidence: Evidence, network: bytes, find: FindCommittee) -> Claim:
 class UnknownMembers(InvalidBytes):
     """This node does not know the members of the committee and epoch that the evidence names."""
 
-    def __init__(self, claim: Claim) -> None:
+    def __init__(self, claim: AllegedOffence) -> None:
         super().__init__(f"the members of committee {claim.committee.hex()} at epoch {claim.epoch}")
         self.claim = claim
 
@@ -164,7 +164,7 @@ def _to_fork(evidence: Evidence) -> ForkProof:
     return ForkProof.make(evidence.subject, 0, evidence.first, evidence.second)
 
 
-def _parse_fork_claim(evidence: Evidence, network: bytes) -> Claim:
+def _parse_fork_claim(evidence: Evidence, network: bytes) -> AllegedOffence:
     subject = evidence.subject
     is_log = evidence.kind == "log"
     if is_peer(subject) != is_log or len(subject) not in (16, 32):
@@ -182,7 +182,9 @@ def _parse_fork_claim(evidence: Evidence, network: bytes) -> Claim:
     content = cbor.encode(["econode/fork", network, subject, one.position])
     id_ = hashlib.sha256(content).digest()
     committee = NO_COMMITTEE if is_log else subject
-    return Claim(id_, evidence.kind, subject, committee, epoch, log.HEAD_KIND, (one.position,))
+    return AllegedOffence(
+        id_, evidence.kind, subject, committee, epoch, log.HEAD_KIND, (one.position,)
+    )
 
 
 def _parse_peer_head(data: bytes, network: bytes) -> tuple[log.Head, int]:

@@ -26,7 +26,7 @@ from protocols.ledger.members import allowances, bonds, committees, votes
 from protocols.ledger.operations.operation import Held, Inventory
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.polls import rules as polls
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.stages import Staged
 from protocols.ledger.tabs import rules as tabs
 from protocols.ledger.task_model import Task
@@ -110,9 +110,9 @@ def next_due_ms(books: Books) -> int | None:
 def record_inventories(
     books: Books, ordered: OrderedOperation, body: Inventory
 ) -> list[tuple[int, str]]:
-    """Record a member's inventories of overdue stages. Raises Refused for non-members."""
+    """Record a member's inventories of overdue stages. Raises OperationRefused for non-members."""
     if not books.committee.is_member(ordered.signer):
-        raise Refused("not_a_member")
+        raise OperationRefused("not_a_member")
     rejected = []
     for index, inventory in enumerate(body.held):
         staged = books.find_staged(inventory.task)

@@ -3,7 +3,7 @@
 from identity.errors import EconodeError
 
 
-class Refused(EconodeError):
+class OperationRefused(EconodeError):
     """An operation, or one item of it, that may not take effect; `reason` is one word."""
 
     def __init__(self, reason: str) -> None:

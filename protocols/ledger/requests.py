@@ -15,12 +15,12 @@ from protocols.ledger.operations.operation import (
 from protocols.ledger.semantics import check_operation
 from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 
 STATEMENT_BYTES_MAX = OPERATION_BYTES_MAX + envelope.STATEMENT_OVERHEAD_BYTES
 
 
-def parse_request(data: bytes, committee: Committee) -> tuple[Request, Statement]:
+def parse_request(data: bytes, committee: Committee) -> tuple[VerifiedOperation, Statement]:
     """Parse an operation, and check that it is for this committee and valid in its version of the
     rules. The signature is not checked yet. Raises InvalidBytes."""
     statement = envelope.parse(data, size_max=STATEMENT_BYTES_MAX)
@@ -30,10 +30,10 @@ def parse_request(data: bytes, committee: Committee) -> tuple[Request, Statement
     operation = decode_operation(statement.payload)
     check_operation(operation, committee.semantics)
     digest = hashlib.sha256(data).digest()
-    return Request(digest, statement.signer, operation, data), statement
+    return VerifiedOperation(digest, statement.signer, operation, data), statement
 
 
-def load_batch(core: Core, operations: Sequence[bytes]) -> tuple[Request, ...]:
+def load_batch(core: Core, operations: Sequence[bytes]) -> tuple[VerifiedOperation, ...]:
     """Verify a batch's operations, except those in the pool, which are verified already.
 
     Raises InvalidBytes for the first that is not valid.
@@ -43,13 +43,13 @@ def load_batch(core: Core, operations: Sequence[bytes]) -> tuple[Request, ...]:
 
 def load_admissible(
     core: Core, operations: Iterable[bytes]
-) -> tuple[list[Request], InvalidBytes | None]:
+) -> tuple[list[VerifiedOperation], InvalidBytes | None]:
     """Return the operations that are new, admissible and verified, and the sender's first fault.
 
     An operation that is merely late or unfunded is no fault. A forged signature ends the loop: an
     honest peer verifies operations before it forwards them, and verifying is the costliest step.
     """
-    requests: list[Request] = []
+    requests: list[VerifiedOperation] = []
     fault: InvalidBytes | None = None
     for data in operations:
         if core.pool.get(hashlib.sha256(data).digest()) is not None:
@@ -66,7 +66,7 @@ def load_admissible(
     return requests, fault
 
 
-def _load(core: Core, data: bytes) -> Request:
+def _load(core: Core, data: bytes) -> VerifiedOperation:
     known = core.pool.get(hashlib.sha256(data).digest())
     if known is not None:
         return known

@@ -8,12 +8,12 @@ the beginning of the previous period, busy or not.
 
 from collections.abc import Mapping
 
-from protocols.ledger.sellers import Seller, Sellers
+from protocols.ledger.sellers import IndexedSeller, SellerIndex
 
 PERIOD_MS = 30_000
 """The length of a period: far longer than a primary can hold back an operation."""
 
-Entry = tuple[Seller, ...]
+Entry = tuple[IndexedSeller, ...]
 """A seller's offers with its bond; empty if it sells nothing."""
 
 
@@ -21,7 +21,7 @@ class Roll:
     """The sellers of the beginning of the previous period, kept as differences from the present."""
 
     def __init__(self) -> None:
-        self.sellers = Sellers()
+        self.sellers = SellerIndex()
         """The roll itself; every seller in it has the status "free"."""
         self.earlier: dict[bytes, Entry] = {}
         """The sellers that changed in the previous period, as they were at its beginning."""

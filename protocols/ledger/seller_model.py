@@ -1,4 +1,4 @@
-"""State records of sellers (`Agent`), and of their wrong results."""
+"""State records of sellers (`SellerAccount`), and of their wrong results."""
 
 from dataclasses import dataclass, field
 
@@ -23,7 +23,7 @@ class Strike(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
 
 
 @dataclass(slots=True)
-class Agent:
+class SellerAccount:
     """A seller: an account that offers capabilities (types of task). `active` counts the tasks that
     it was awarded and that are not graded yet."""
 

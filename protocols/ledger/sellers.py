@@ -35,7 +35,7 @@ MACHINES_CACHED_MAX = 1_024
 _encode_resources = lru_cache(MACHINES_CACHED_MAX)(schema.encode)
 
 
-class Seller(NamedTuple):
+class IndexedSeller(NamedTuple):
     """One account's offer of one capability. Sellers sort by base price, then by key."""
 
     base: int
@@ -56,7 +56,7 @@ class Seller(NamedTuple):
         return self.resources is not None and self.resources.meets(needs)
 
 
-Fits = Callable[[Seller, int], bool]
+Fits = Callable[[IndexedSeller, int], bool]
 """Whether a seller would fit a task if it had this bond. A lower base price or a larger bond must
 never turn True into False. The answer must not depend on the key or on the capability's name."""
 
@@ -68,23 +68,25 @@ def make_seller(
     quote: OfferedQuote | None,
     resources: Resources | None = None,
     buyers: tuple[bytes, ...] = (),
-) -> Seller:
+) -> IndexedSeller:
     terms = schema.encode(replace(offered, name="", version="", answers=UNSET))
     rates = b"" if quote is None else schema.encode(replace(quote, base=0))
     base = 0 if quote is None else quote.base
     bond_class = -bond.bit_length()  # negative, so that shelves of larger bonds sort first
     shelf = (bond_class, terms + rates)
-    return Seller(base, key, bond, offered, quote, shelf, resources, tuple(dict.fromkeys(buyers)))
+    return IndexedSeller(
+        base, key, bond, offered, quote, shelf, resources, tuple(dict.fromkeys(buyers))
+    )
 
 
 @dataclass(slots=True)
 class _Shelf:
-    by_price: list[Seller] = field(default_factory=list)
-    by_bond: list[tuple[int, Seller]] = field(default_factory=list)
-    by_memory: list[tuple[int, Seller]] = field(default_factory=list)
+    by_price: list[IndexedSeller] = field(default_factory=list)
+    by_bond: list[tuple[int, IndexedSeller]] = field(default_factory=list)
+    by_memory: list[tuple[int, IndexedSeller]] = field(default_factory=list)
     """Empty, except in the index for tasks with needs."""
 
-    def get_largest_machine(self) -> Seller:
+    def get_largest_machine(self) -> IndexedSeller:
         """The seller with the most memory."""
         _, seller = self.by_memory[-1]
         return seller
@@ -125,18 +127,18 @@ class _Span:
         self._moved: dict[int, int] = {}
         """For each index whose seller was removed, the original index of its replacement."""
 
-    def get(self, index: int) -> Seller:
+    def get(self, index: int) -> IndexedSeller:
         index = self._moved.get(index, index)
         if self._largest:
             _, seller = self._largest[-1 - index]
             return seller
         return self._shelf.by_price[index]
 
-    def admits(self, seller: Seller, fits: Fits, barred: Container[bytes]) -> bool:
+    def admits(self, seller: IndexedSeller, fits: Fits, barred: Container[bytes]) -> bool:
         lacks_memory = self._memory_bytes and seller.memory_bytes < self._memory_bytes
         return not lacks_memory and seller.key not in barred and fits(seller, seller.bond)
 
-    def take(self, index: int) -> Seller:
+    def take(self, index: int) -> IndexedSeller:
         """Take a seller out of the span; the last one gets its index. The shelf does not change."""
         seller = self.get(index)
         self.count -= 1
@@ -146,7 +148,7 @@ class _Span:
 
 def _iterate_fitting(
     spans: Iterable[_Span], fits: Fits, barred: Container[bytes]
-) -> Iterator[Seller]:
+) -> Iterator[IndexedSeller]:
     for span in spans:
         for seller in map(span.get, range(span.count)):
             if span.admits(seller, fits, barred):
@@ -171,7 +173,7 @@ _Index = dict[tuple[bytes, Status, bytes], dict[_ShelfName, _Shelf]]
 
 
 def _add_to_index(
-    index: _Index, name: _ShelfName, seller: Seller, status: Status, sorts_by_memory: bool
+    index: _Index, name: _ShelfName, seller: IndexedSeller, status: Status, sorts_by_memory: bool
 ) -> None:
     for buyer in seller.buyers or (b"",):
         shelves = index.setdefault((seller.offered.id, status, buyer), {})
@@ -184,7 +186,9 @@ def _add_to_index(
             insort(shelf.by_memory, (seller.memory_bytes, seller))
 
 
-def _remove_from_index(index: _Index, name: _ShelfName, seller: Seller, status: Status) -> None:
+def _remove_from_index(
+    index: _Index, name: _ShelfName, seller: IndexedSeller, status: Status
+) -> None:
     for buyer in seller.buyers or (b"",):
         shelves = index[seller.offered.id, status, buyer]
         shelf = shelves[name]
@@ -198,7 +202,7 @@ def _remove_from_index(index: _Index, name: _ShelfName, seller: Seller, status: 
             del index[seller.offered.id, status, buyer]
 
 
-def _name_hardware_shelf(seller: Seller) -> _ShelfName:
+def _name_hardware_shelf(seller: IndexedSeller) -> _ShelfName:
     assert seller.resources is not None
     magnitude = seller.memory_bytes.bit_length()
     hardware_class = replace(seller.resources, memory_bytes=magnitude, memory_total_bytes=0)
@@ -206,7 +210,7 @@ def _name_hardware_shelf(seller: Seller) -> _ShelfName:
     return bond_class, terms + _encode_resources(hardware_class)
 
 
-class Sellers:
+class SellerIndex:
     """The index of sellers that have at least `bond_min` and are not banned.
 
     A query returns the sellers that serve everybody or its `buyer`; with `needs`, only those that
@@ -219,19 +223,21 @@ class Sellers:
         self._hardware_index: _Index = {}
         """The second index, of the sellers that state their hardware. It is updated only when a
         task with hardware needs queries it."""
-        self._hardware_entries: dict[tuple[bytes, bytes], tuple[_ShelfName, Seller, Status]] = {}
+        self._hardware_entries: dict[
+            tuple[bytes, bytes], tuple[_ShelfName, IndexedSeller, Status]
+        ] = {}
         """The sellers in `_hardware_index`, by seller and capability."""
-        self._pending_changes: dict[tuple[bytes, bytes], tuple[Seller, Status] | None] = {}
+        self._pending_changes: dict[tuple[bytes, bytes], tuple[IndexedSeller, Status] | None] = {}
         """The changes not yet applied to `_hardware_index`; None is a removal."""
 
-    def add(self, seller: Seller, status: Status) -> None:
+    def add(self, seller: IndexedSeller, status: Status) -> None:
         _add_to_index(self._index, seller.shelf, seller, status, sorts_by_memory=False)
         count_key = (seller.offered.id, status)
         self._counts[count_key] = self._counts.get(count_key, 0) + 1
         if seller.resources is not None:
             self._pending_changes[seller.key, seller.offered.id] = (seller, status)
 
-    def remove(self, seller: Seller, status: Status) -> None:
+    def remove(self, seller: IndexedSeller, status: Status) -> None:
         _remove_from_index(self._index, seller.shelf, seller, status)
         count_key = (seller.offered.id, status)
         offer = (seller.key, seller.offered.id)
@@ -255,7 +261,7 @@ class Sellers:
         barred: Container[bytes],
         buyer: bytes = b"",
         needs: Needs | UnsetType = UNSET,
-    ) -> Iterator[Seller]:
+    ) -> Iterator[IndexedSeller]:
         """The sellers that fit and are not barred, one at a time."""
         return _iterate_fitting(
             self._list_spans(capability, statuses, fits, buyer, needs), fits, barred
@@ -282,7 +288,7 @@ class Sellers:
         count: int,
         buyer: bytes = b"",
         needs: Needs | UnsetType = UNSET,
-    ) -> list[Seller]:
+    ) -> list[IndexedSeller]:
         """Draw `count` of the sellers that `find` gives, or all of them if there are no more.
 
         Their bonds are laid along a line, and one point is drawn in each of `count` equal parts of
@@ -293,7 +299,7 @@ class Sellers:
         spans = list(self._list_spans(capability, statuses, fits, buyer, needs))
         if sum(span.count for span in spans) <= count:
             return list(_iterate_fitting(spans, fits, barred))
-        drawn: list[Seller] = []
+        drawn: list[IndexedSeller] = []
         parts = count
         misses = 0
         while (

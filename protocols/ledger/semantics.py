@@ -45,7 +45,7 @@ FIRST = 1
 
 
 @dataclass(frozen=True, slots=True)
-class Version:
+class RulesVersion:
     """A version of the rules; `changes` describes how it differs from the one before."""
 
     number: int
@@ -63,21 +63,21 @@ class Added:
 
 
 VERSIONS = (
-    Version(FIRST, "the rules that a log begins with unless its genesis names others"),
-    Version(
+    RulesVersion(FIRST, "the rules that a log begins with unless its genesis names others"),
+    RulesVersion(
         2,
         "fees go back to members and answers cost none, prices stay within budgets, markets halt "
         "where the genesis says so, a task that failed waits before it is tried again, and members "
         "open borders again that were closed by time",
     ),
-    Version(
+    RulesVersion(
         3,
         "members vote out one that is gone for good, or replace a key that was lost, inputs of "
         "tasks may be sealed, agents may vote on results, and accounts write cells and pay many at "
         "once",
     ),
-    Version(4, "transfers of one account that wait together share a signature"),
-    Version(
+    RulesVersion(4, "transfers of one account that wait together share a signature"),
+    RulesVersion(
         5,
         "leases last until the deadline, tasks wait for agents with room, five bidders are drawn "
         "for each task, a lone bidder gets its bid, "
@@ -89,19 +89,19 @@ VERSIONS = (
         "Tasks may name and return large files, ask for memory, cores, GPUs and labels, "
         "and avoid accounts",
     ),
-    Version(
+    RulesVersion(
         6,
         "accounts decide questions by polls, members change parameters by vote, and allowances "
         "pay at intervals; calls and the keys of sealed tasks are paid from escrow; returned files "
         "must be delivered; work may be priced by time, and cost less than a credit an item",
     ),
-    Version(
+    RulesVersion(
         7,
         "a seat may need a quorum's consent, candidates wait for seats, and a member may always "
         "leave; a replaced key has a week to veto; work that is priced by time pays for the time "
         "used; a poll can be withdrawn before its first ballot",
     ),
-    Version(
+    RulesVersion(
         8,
         "deadlines stand still while nothing can be ordered; a ledger's time that is far ahead is "
         "set back; checkers are paid only for what they ran; a seller that crashes or is late "

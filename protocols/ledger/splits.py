@@ -26,7 +26,7 @@ class OwnBatch:
     previous: bytes
 
 
-class Search:
+class SplitSearch:
     """A binary search between position 1 and `last`, which both sides have executed.
 
     Ask the peer for the batches from `position` on, and pass its answer to `handle_answer`, until

@@ -44,7 +44,7 @@ from protocols.ledger.operations.operation import (
 )
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.polls import rules as polls
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.seller_model import Strike
 from protocols.ledger.task_rules import bidding
 from protocols.ledger.unbondings import Unbonding
@@ -321,7 +321,7 @@ class EconomyState:
         committee."""
         try:
             borders.check_accusation(self.books, body)
-        except Refused:
+        except OperationRefused:
             return False
         return True
 
@@ -365,7 +365,7 @@ class EconomyState:
         fees.begin_operation(self.books, ordered)
         try:
             rejected = execute(self.books, ordered)
-        except Refused as refused:
+        except OperationRefused as refused:
             self._reject(ordered, refused.reason, "")
         else:
             if rejected:

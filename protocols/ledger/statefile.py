@@ -25,14 +25,14 @@ from protocols.ledger.amendment_model import Allowance, AmendedRates, Consent
 from protocols.ledger.availability import get_sellers
 from protocols.ledger.books import Books
 from protocols.ledger.bridge_model import Border, Vouched
-from protocols.ledger.cells.store import Cell, Cells
+from protocols.ledger.cells.store import Cell, CellStore
 from protocols.ledger.committee_model import Announced, ClockReport, Formed, Proposal
 from protocols.ledger.market_model import Market, Variable
 from protocols.ledger.named_rules import SINCE
 from protocols.ledger.polls.model import Poll
 from protocols.ledger.sampling import Spot
 from protocols.ledger.seat_model import SeatingRecord, dump_seating, load_seating
-from protocols.ledger.seller_model import Agent, Strike
+from protocols.ledger.seller_model import SellerAccount, Strike
 from protocols.ledger.semantics import SUPPORTED, UnsupportedSemantics
 from protocols.ledger.statefile_auctions import AuctionRecord, dump_auction, load_auction
 from protocols.ledger.statefile_tables import (
@@ -45,7 +45,15 @@ from protocols.ledger.statefile_tables import (
     load_tables,
 )
 from protocols.ledger.tabs.store import HeldTab, HeldTabs
-from protocols.ledger.task_model import Answered, Bid, Pool, Reading, Stage, Task, Work
+from protocols.ledger.task_model import (
+    Answered,
+    CommittedBid,
+    CommittedWork,
+    Pool,
+    Reading,
+    Stage,
+    Task,
+)
 from protocols.ledger.task_stages import begin_bidding
 from protocols.ledger.unbondings import Unbonding, Unbondings
 from protocols.pbft.committee import Committee
@@ -389,7 +397,8 @@ def load(data: bytes, books: Books) -> None:
     books.snapshot_ms = record.snapshot_ms
     books.nonces = dict(record.nonces)
     books.agents = {
-        agent.key: Agent(agent.capabilities, agent.paused, agent.banned) for agent in record.agents
+        agent.key: SellerAccount(agent.capabilities, agent.paused, agent.banned)
+        for agent in record.agents
     }
     if (record.tables is not None) != (books.rules.compact_state):
         raise InvalidSchema(
@@ -407,7 +416,7 @@ def load(data: bytes, books: Books) -> None:
     books.bidders = dict(record.bidders)
     books.variables = {variable.id: variable for variable in record.variables}
     _load_members(record, books)
-    books.cells = Cells(record.cells, record.cell_revision, record.writers)
+    books.cells = CellStore(record.cells, record.cell_revision, record.writers)
     _load_version_6(record, books)
     books.pools = {pool.id: pool for pool in record.pools}
     books.tasks = {task.id: _load_task(task) for task in record.tasks}
@@ -654,9 +663,9 @@ def _load_task(record: TaskRecord) -> Task:
     plain["waiting"] = dict.fromkeys(record.waiting)
     plain["inventories"] = dict(record.inventories)
     plain["invited"] = dict(record.invited)
-    plain["bids"] = {bid.bidder: Bid(bid.commitment, bid.price) for bid in record.bids}
+    plain["bids"] = {bid.bidder: CommittedBid(bid.commitment, bid.price) for bid in record.bids}
     plain["works"] = {
-        work.party: Work(work.commitment, work.output, work.output_bytes, work.score)
+        work.party: CommittedWork(work.commitment, work.output, work.output_bytes, work.score)
         for work in record.works
     }
     return Task(**plain)

@@ -21,7 +21,7 @@ from identity.errors import InvalidSchema
 from protocols.ledger.books import Books
 from protocols.ledger.operations.operation import OPERATION_BYTES_MAX
 from protocols.ledger.roll import Entry
-from protocols.ledger.seller_model import Agent
+from protocols.ledger.seller_model import SellerAccount
 from protocols.ledger.sellers import make_seller
 
 COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")
@@ -138,7 +138,7 @@ def load_tables(tables: Tables, books: Books) -> None:
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
         profile = profiles[index]
         books.profiles[key] = tables.profiles[index]
-        books.agents[key] = Agent(
+        books.agents[key] = SellerAccount(
             profile.capabilities,
             profile.paused,
             profile.banned,

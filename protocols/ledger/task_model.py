@@ -28,7 +28,7 @@ REVEAL_STAGES: tuple[Stage, ...] = ("work_reveal", "extra_reveal")
 
 
 @dataclass(slots=True)
-class Bid:
+class CommittedBid:
     """A bidder's commitment in one round (None if it declined to bid), and its price once
     revealed."""
 
@@ -39,7 +39,7 @@ class Bid:
 
 
 @dataclass(slots=True)
-class Work:
+class CommittedWork:
     """A seller's or checker's commitment to its result (None for a failure), and the output's
     digest once revealed. A judge reveals a score instead.
     """
@@ -140,7 +140,7 @@ class Task:
     inventories: dict[bytes, tuple[bytes, ...]] = field(default_factory=dict)
     invited: dict[bytes, int] = field(default_factory=dict)
     """Bidders and their weights (ppm), ascending by key."""
-    bids: dict[bytes, Bid] = field(default_factory=dict)
+    bids: dict[bytes, CommittedBid] = field(default_factory=dict)
     seed: bytes = bytes(32)
     """The digest of the batch that closed the commitments to bids; it seeds the award's
     tie-break."""
@@ -159,7 +159,7 @@ class Task:
     """Members that hold the output, by their receipts, ascending."""
     verifiers: tuple[bytes, ...] = ()
     """All checkers and judges that were drawn in this round."""
-    works: dict[bytes, Work] = field(default_factory=dict)
+    works: dict[bytes, CommittedWork] = field(default_factory=dict)
     away: tuple[bytes, ...] = ()
     """Sellers that reported their service unreachable, in any round; see `retries.py`."""
     keys: dict[bytes, bytes] = field(default_factory=dict)

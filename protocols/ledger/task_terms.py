@@ -10,7 +10,7 @@ from identity.schema import U63_MAX
 from protocols.genesis import PPM, Parameters
 from protocols.ledger.amounts import compute_share
 from protocols.ledger.checking import WAYS, read_checking
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_model import Task
 from protocols.tasks.votes.answers import find_fault
 
@@ -165,39 +165,39 @@ def compute_bond_min(rules: Parameters, terms: TaskTerms, budget: int) -> int:
 
 
 def check_terms(rules: Parameters, terms: TaskTerms, duration_ms: int, budget: int) -> None:
-    """Raises Refused for terms that contradict each other or the network's bounds."""
+    """Raises OperationRefused for terms that contradict each other or the network's bounds."""
     _check_votes(terms, budget)
     if terms.meter and (terms.votes or not terms.run_us):
-        raise Refused("meter_without_time")
+        raise OperationRefused("meter_without_time")
     lease_ms = compute_lease_ms(rules, terms)
     if duration_ms > DURATION_MS_MAX:
-        raise Refused("duration_too_long")
+        raise OperationRefused("duration_too_long")
     if terms.lease_ms > rules.lease_ms_max:
-        raise Refused("lease_too_long")
+        raise OperationRefused("lease_too_long")
     if terms.grace_ms > rules.lease_ms_max:
-        raise Refused("grace_too_long")
+        raise OperationRefused("grace_too_long")
     if duration_ms < 2 * rules.bid_phase_ms + lease_ms + terms.grace_ms:
-        raise Refused("duration_too_short")
+        raise OperationRefused("duration_too_short")
     if terms.heartbeat_ms and terms.heartbeat_ms < rules.heartbeat_ms_min:
-        raise Refused("heartbeat_too_short")
+        raise OperationRefused("heartbeat_too_short")
     if terms.heartbeat_ms > lease_ms:
-        raise Refused("heartbeat_too_long")
+        raise OperationRefused("heartbeat_too_long")
     if terms.accept_ms > DURATION_MS_MAX:
-        raise Refused("answer_too_late")
+        raise OperationRefused("answer_too_late")
     if not WAYS[terms.verification].reruns and (terms.or_judged or terms.audit_ppm < PPM):
-        raise Refused("terms_only_for_exact")
+        raise OperationRefused("terms_only_for_exact")
     read_checking(terms).check_terms(terms)
 
 
 def _check_votes(terms: TaskTerms, budget: int) -> None:
     if (WAYS[terms.verification].is_voted) != bool(terms.votes):
-        raise Refused("terms_only_for_votes")
+        raise OperationRefused("terms_only_for_votes")
     if not terms.votes:
         return
     if terms.sealed:
-        raise Refused("votes_on_sealed")
+        raise OperationRefused("votes_on_sealed")
     fault = find_fault(terms.votes)
     if fault is not None:
-        raise Refused(fault)
+        raise OperationRefused(fault)
     if budget < terms.votes.seats_max:
-        raise Refused("budget_too_small")
+        raise OperationRefused("budget_too_small")

@@ -21,8 +21,8 @@ from protocols.ledger.books import Books
 from protocols.ledger.members.seats import VOTE_LIFETIME_MS, list_candidates
 from protocols.ledger.operations.seats import ConsentSeat, VoteSeats
 from protocols.ledger.seat_model import Applicant
-from protocols.membership.attendance import STEADY_MS, Attendance
 from protocols.membership.seats import ShowReadiness
+from protocols.membership.uptime import STEADY_MS, UptimeRecord
 from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN
 
 TARGET_SIZES = (BYZANTINE_MEMBERS_MIN, 7)
@@ -46,7 +46,7 @@ class Observer:
     """The accounts that the member is connected to, and the member itself."""
     reports: Mapping[bytes, ShowReadiness]
     """The recent reports of applicants that have caught up with the ledger."""
-    attendance: Attendance
+    attendance: UptimeRecord
     decisions: Mapping[bytes, bool]
     """The decisions of this node's owner, by account: True if the owner admitted the account (by a
     command or an invitation), False if the owner refused it.

@@ -30,14 +30,14 @@ class _Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=
     pass
 
 
-class Count(_Part, frozen=True, tag="count"):
+class CounterAddition(_Part, frozen=True, tag="count"):
     """Adds to a counter."""
 
     field: Label
     amount: Annotated[int, msgspec.Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
 
 
-class Entry(_Part, frozen=True):
+class MapEntry(_Part, frozen=True):
     """A key's new JSON value, or None to delete it. It supersedes the values that the operations
     with the ids in `replaces` wrote.
     """
@@ -52,10 +52,10 @@ class Put(_Part, frozen=True, tag="put"):
 
     field: Label
     kind: Collection
-    entries: tuple[Entry, ...]
+    entries: tuple[MapEntry, ...]
 
 
-Operation = Count | Put | Splice
+Operation = CounterAddition | Put | Splice
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +111,7 @@ def _parse_json(text: str) -> Any:
     raise InvalidSchema(f"expected a JSON value of at most {NESTING_MAX} levels, got more")
 
 
-class Document:
+class SharedDocument:
     """The content that a set of operations yields. Each kind of field has its own namespace."""
 
     def __init__(self, operations: Iterable[AuthoredOperation] = ()) -> None:
@@ -152,7 +152,7 @@ class Document:
             self.authors.add(signed.author)
             self.operations += 1
             match signed.operation:
-                case Count(field, amount):
+                case CounterAddition(field, amount):
                     self.counters[field] = self.counters.get(field, 0) + amount
                 case Put() as put:
                     self._put(signed.id, put)
@@ -180,7 +180,7 @@ class Document:
         A value of None deletes the key, but a concurrently written value survives that.
         """
         keys = self.collections.get((kind, field), {})
-        entries = (Entry(key, value, tuple(keys.get(key, ()))) for key, value in values.items())
+        entries = (MapEntry(key, value, tuple(keys.get(key, ()))) for key, value in values.items())
         return Put(field, kind, tuple(entries))
 
     def get_text(self, field: str) -> Text:

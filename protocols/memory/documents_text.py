@@ -32,7 +32,7 @@ class _Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=
     pass
 
 
-class Anchor(_Part, frozen=True):
+class TextAnchor(_Part, frozen=True):
     """The place before or after one character of the insertion `id`."""
 
     id: Digest
@@ -56,7 +56,7 @@ class Splice(_Part, frozen=True, tag="splice"):
 
     field: Label
     deleted: tuple[Stretch, ...]
-    anchors: Annotated[tuple[Anchor, ...], msgspec.Meta(max_length=ANCHORS_MAX)]
+    anchors: Annotated[tuple[TextAnchor, ...], msgspec.Meta(max_length=ANCHORS_MAX)]
     text: str
 
 
@@ -101,7 +101,7 @@ class Text:
         self._authors: dict[bytes, bytes] = {}
         self._missing_ids: set[bytes] = set()
         """The ids of insertions that some splice refers to, but that have not arrived."""
-        self._children: dict[Anchor | None, list[tuple[bool, bytes]]] = {}
+        self._children: dict[TextAnchor | None, list[tuple[bool, bytes]]] = {}
         """The insertions at each anchor (None is the start of the text), sorted. Each is a pair:
         whether this anchor was the insertion's first choice, and the insertion's id.
         """
@@ -130,7 +130,7 @@ class Text:
         for id_, author, splice in splices:
             self._texts[id_] = splice.text
             self._authors[id_] = author
-        waiting = defaultdict[bytes | None, list[tuple[bool, bytes, Anchor | None]]](list)
+        waiting = defaultdict[bytes | None, list[tuple[bool, bytes, TextAnchor | None]]](list)
         for id_, _, splice in splices:
             if splice.text:
                 anchor = next(filter(self._resolve_anchor, splice.anchors), None)
@@ -149,13 +149,13 @@ class Text:
                     return
         self._delete(stretch for _, _, splice in splices for stretch in splice.deleted)
 
-    def _resolve_anchor(self, anchor: Anchor) -> bool:
+    def _resolve_anchor(self, anchor: TextAnchor) -> bool:
         """Whether the anchor's character exists. An unknown insertion is recorded as missing."""
         if anchor.id not in self._texts:
             self._missing_ids.add(anchor.id)
         return anchor.offset < len(self._texts.get(anchor.id, ""))
 
-    def _place(self, id_: bytes, anchor: Anchor | None, is_first_choice: bool) -> None:
+    def _place(self, id_: bytes, anchor: TextAnchor | None, is_first_choice: bool) -> None:
         siblings = self._children.setdefault(anchor, [])
         index = bisect_right(siblings, (is_first_choice, id_))
         if index:
@@ -189,7 +189,7 @@ class Text:
         side = -1 if is_end else 0
         while True:
             offset = len(self._texts[id_]) - 1 if is_end else 0
-            children = self._children.get(Anchor(id_, offset, is_end))
+            children = self._children.get(TextAnchor(id_, offset, is_end))
             if not children:
                 return self._pieces[id_][side]
             _, id_ = children[side]
@@ -277,26 +277,26 @@ class Text:
                     length -= taken
                 start = max(start - size, 0)
 
-    def _make_anchors(self, position: int) -> tuple[Anchor, ...]:
+    def _make_anchors(self, position: int) -> tuple[TextAnchor, ...]:
         """The anchors for text inserted at `position`: the exact spot first, and then fallbacks in
         the nearest preceding text of other authors.
         """
         if not position:
             return tuple(
-                Anchor(piece.id, piece.start, is_after=False)
+                TextAnchor(piece.id, piece.start, is_after=False)
                 for piece in self._blocks[0].pieces[:1]
             )
         piece, offset, _ = next(self._iterate_visible(position - 1, 1))
         block_index = self._blocks.index(piece.block)
         index = piece.block.pieces.index(piece)
-        after = Anchor(piece.id, offset, is_after=True)
+        after = TextAnchor(piece.id, offset, is_after=True)
         if offset + 1 < piece.end:
-            first = Anchor(piece.id, offset + 1, is_after=False)
+            first = TextAnchor(piece.id, offset + 1, is_after=False)
         elif offset + 1 == len(self._texts[piece.id]) and after not in self._children:
             first = after
         else:
             rest = piece.block.pieces[index + 1 :] or self._blocks[block_index + 1].pieces
-            first = Anchor(rest[0].id, rest[0].start, is_after=False)
+            first = TextAnchor(rest[0].id, rest[0].start, is_after=False)
         anchors = {self._authors[first.id]: first}
         anchors.setdefault(self._authors[piece.id], after)
         for block in self._blocks[block_index::-1]:
@@ -305,6 +305,6 @@ class Text:
                 for earlier in reversed(preceding):
                     anchors.setdefault(
                         self._authors[earlier.id],
-                        Anchor(earlier.id, earlier.end - 1, is_after=True),
+                        TextAnchor(earlier.id, earlier.end - 1, is_after=True),
                     )
         return tuple(anchors.values())[:ANCHORS_MAX]

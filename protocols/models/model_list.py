@@ -7,16 +7,16 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from identity import schema
 from protocols.calls.metering import CONTEXT_MAX
 from protocols.calls.rates import RATE_MAX
 
-MODELS = Place("econode", "models")
+MODELS = DataAddress("econode", "models")
 """The namespace and the key of the list."""
-DETAILS = Place("econode", "model-details")
+DETAILS = DataAddress("econode", "model-details")
 """Where the `ModelDetails` are published."""
-TRAITS = Place("econode", "model-traits")
+TRAITS = DataAddress("econode", "model-traits")
 MODELS_MAX = WITHDRAWN_MAX = 64
 LIST_BYTES_MAX = 16 * 1024
 NAME_PATTERN = r"\A[A-Za-z0-9][A-Za-z0-9._:/@+-]*\Z"

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from crdt.reputation import PPM
 from protocols.calls.messages import ModelLoad
-from protocols.calls.routing import SPREAD_FACTOR, SellerRecord
+from protocols.calls.routing import SPREAD_FACTOR, CallExperience
 
 OVERHEAD_TOKENS = 256
 """A server's fixed time for a request counts as that of so many tokens of input."""
@@ -24,10 +24,10 @@ _PREFERENCE_FACTOR = 2
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class ServerCandidate:
     """A server that could take the request. The owner's has no `price`."""
 
-    record: SellerRecord
+    record: CallExperience
     load: ModelLoad
     price: int | None
     earlier: int = 0
@@ -42,7 +42,7 @@ class Candidate:
 
 
 @dataclass(frozen=True, slots=True)
-class Demand:
+class ModelDemand:
     """A request's likely input and longest output, its wait, and its conversation's server.
 
     One that `yields` never joins a server's queue."""
@@ -54,22 +54,22 @@ class Demand:
     yields: bool = False
 
 
-def read_load(record: SellerRecord) -> ModelLoad:
+def read_load(record: CallExperience) -> ModelLoad:
     """A seller's load. One that states none counts as idle and unmeasured."""
     if record.quote is not None and record.quote.load:
         return record.quote.load
     return ModelLoad(max(1, record.window // 2), 0, 0, 0, 0)
 
 
-def list_unpaused(candidates: Sequence[Candidate], now_ms: int) -> list[Candidate]:
+def list_unpaused(candidates: Sequence[ServerCandidate], now_ms: int) -> list[ServerCandidate]:
     """The servers that are not paused after a failure, or all servers if every one is paused."""
     unpaused = [server for server in candidates if server.record.paused_until_ms <= now_ms]
     return unpaused or list(candidates)
 
 
 def choose_server(
-    candidates: Sequence[Candidate], demand: Demand, now_ms: int
-) -> tuple[SellerRecord, bool]:
+    candidates: Sequence[ServerCandidate], demand: ModelDemand, now_ms: int
+) -> tuple[CallExperience, bool]:
     """The best server, and whether the request goes there now or waits for a change of load."""
     available = list_unpaused(candidates, now_ms)
     best = min(available, key=lambda server: _rank(server, available, demand, now_ms))
@@ -85,11 +85,13 @@ def choose_server(
     return best.record, may_queue or not best.count_ahead()
 
 
-def _costs_far_more(one: Candidate, other: Candidate) -> bool:
+def _costs_far_more(one: ServerCandidate, other: ServerCandidate) -> bool:
     return other.price is not None and (one.price or 0) > SPREAD_FACTOR * other.price
 
 
-def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now_ms: int) -> int:
+def _rank(
+    candidate: ServerCandidate, rivals: Sequence[ServerCandidate], demand: ModelDemand, now_ms: int
+) -> int:
     """The expected finish, weighted by price; lower is better."""
     is_cached = candidate.record.seller == demand.previous_server
     markup_ppm = _compute_relative_price_ppm(candidate, rivals, now_ms)
@@ -112,14 +114,14 @@ def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now
     return markup_ppm * (_FLOOR_MS + work_ms) + PPM * _WAIT_WEIGHT * wait_ms
 
 
-def _estimate_outputs(servers: Sequence[Candidate]) -> int:
+def _estimate_outputs(servers: Sequence[ServerCandidate]) -> int:
     """Estimate an answer's tokens from recent calls; requests often name far higher limits."""
     loads = (server.load for server in servers if server.load.output_us)
     return min([_USUAL_OUTPUTS, *(1000 * load.call_ms // load.output_us for load in loads)])
 
 
 def _compute_relative_price_ppm(
-    candidate: Candidate, rivals: Sequence[Candidate], now_ms: int
+    candidate: ServerCandidate, rivals: Sequence[ServerCandidate], now_ms: int
 ) -> int:
     if candidate.price is None:
         return PPM // _PREFERENCE_FACTOR

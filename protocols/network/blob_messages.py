@@ -55,7 +55,7 @@ Message = BlobOffer | BlobWant | BlobChunk | BlobHave | BlobMissing
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendBlobMessage:
     peer: bytes
     message: Message
 
@@ -73,7 +73,7 @@ class Lookup:
 
 
 @dataclass(frozen=True, slots=True)
-class Read:
+class ReadBlobPart:
     """`peer` wants a part: answer with `read_done`, without data if it is not here."""
 
     peer: bytes
@@ -91,7 +91,7 @@ class Measure:
 
 
 @dataclass(frozen=True, slots=True)
-class Begin:
+class BeginBlob:
     """Open a writer for the blob. If one is already open for this digest, discard it and its
     data."""
 
@@ -100,7 +100,7 @@ class Begin:
 
 
 @dataclass(frozen=True, slots=True)
-class Write:
+class WriteBlobPart:
     digest: bytes
     offset: int
     data: bytes
@@ -114,7 +114,7 @@ class Complete:
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class BlobFetchFailed:
     """The fetch is given up: drop its writer."""
 
     digest: bytes
@@ -147,21 +147,21 @@ class Misbehaved:
 
 
 Action = (
-    Send
+    SendBlobMessage
     | Lookup
-    | Read
+    | ReadBlobPart
     | Measure
-    | Begin
-    | Write
+    | BeginBlob
+    | WriteBlobPart
     | Complete
-    | Failed
+    | BlobFetchFailed
     | OfferEnded
     | Supplied
     | Misbehaved
 )
 
 
-class Answer(enum.Enum):
+class BlobOfferAnswer(enum.Enum):
     """The host's decision on a peer's offer."""
 
     HELD = "held"

@@ -21,24 +21,24 @@ from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 from protocols.network.blob_messages import (
     CHUNK_BYTES,
     Action,
-    Answer,
-    Begin,
+    BeginBlob,
     BlobChunk,
+    BlobFetchFailed,
     BlobHave,
     BlobMissing,
     BlobOffer,
+    BlobOfferAnswer,
     BlobWant,
     Complete,
-    Failed,
     Lookup,
     Measure,
     Message,
     Misbehaved,
     OfferEnded,
-    Read,
-    Send,
+    ReadBlobPart,
+    SendBlobMessage,
     Supplied,
-    Write,
+    WriteBlobPart,
 )
 
 WINDOW_CHUNKS = 8
@@ -113,13 +113,13 @@ class BlobTransfers:
     ) -> list[Action]:
         """Pull a blob, or add holders to its fetch. Ends with Complete or Failed."""
         if not 0 <= size <= BLOB_BYTES_MAX:
-            return [Failed(digest, f"a blob of {size} bytes, at most {BLOB_BYTES_MAX}")]
+            return [BlobFetchFailed(digest, f"a blob of {size} bytes, at most {BLOB_BYTES_MAX}")]
         fetch = self._fetches.get(digest)
         if fetch is not None:
             self._add_holders(fetch, holders)
             return []
         if len(self._fetches) >= FETCHES_MAX:
-            return [Failed(digest, f"{FETCHES_MAX} blobs are being fetched already")]
+            return [BlobFetchFailed(digest, f"{FETCHES_MAX} blobs are being fetched already")]
         self._size_queries.pop(digest, None)
         fetch = self._fetches[digest] = _Fetch(digest, size, [])
         self._add_holders(fetch, holders)
@@ -132,7 +132,7 @@ class BlobTransfers:
         if digest in self._fetches:
             return self.fetch(digest, self._fetches[digest].size, [holder], now_ms)
         if len(self._size_queries) >= FETCHES_MAX:
-            return [Failed(digest, f"{FETCHES_MAX} blobs are being sought already")]
+            return [BlobFetchFailed(digest, f"{FETCHES_MAX} blobs are being sought already")]
         self._size_queries[digest] = _SizeQuery(holder, now_ms + OFFER_TIMEOUT_MS)
         return [_ask_size(digest, holder)]
 
@@ -141,7 +141,7 @@ class BlobTransfers:
         told."""
         fetch = self._fetches.pop(digest, None)
         peers = sorted(fetch.offered_by) if fetch else []
-        return [Send(peer, BlobMissing(digest=digest)) for peer in peers]
+        return [SendBlobMessage(peer, BlobMissing(digest=digest)) for peer in peers]
 
     def offer(self, peer: bytes, digest: bytes, size: int, now_ms: int) -> list[Action]:
         """Push a blob that the host holds. Ends with OfferEnded."""
@@ -150,20 +150,22 @@ class BlobTransfers:
         if len(self._offers) >= OFFERS_MAX:
             return [OfferEnded(peer, digest, held=False)]
         self._offers[peer, digest] = _Offer(size, now_ms + OFFER_TIMEOUT_MS)
-        return [Send(peer, BlobOffer(digest=digest, size=size))]
+        return [SendBlobMessage(peer, BlobOffer(digest=digest, size=size))]
 
     # --- responses of the host ----------------------------------------------------------------
 
-    def looked_up(self, peer: bytes, digest: bytes, answer: Answer, now_ms: int) -> list[Action]:
+    def looked_up(
+        self, peer: bytes, digest: bytes, answer: BlobOfferAnswer, now_ms: int
+    ) -> list[Action]:
         """Take the host's answer to a `Lookup` action: whether it holds, wants or refuses the
         blob."""
         size = self._lookups.pop((peer, digest), None)
         if size is None:
             return []  # the peer has left meanwhile
-        if answer is Answer.HELD:
-            return [Send(peer, BlobHave(digest=digest))]
-        if answer is Answer.REFUSED:
-            return [Send(peer, BlobMissing(digest=digest))]
+        if answer is BlobOfferAnswer.HELD:
+            return [SendBlobMessage(peer, BlobHave(digest=digest))]
+        if answer is BlobOfferAnswer.REFUSED:
+            return [SendBlobMessage(peer, BlobMissing(digest=digest))]
         existing = self._fetches.get(digest)
         if existing is None and len(self._fetches) >= FETCHES_MAX:
             return []  # the peer offers again
@@ -176,8 +178,8 @@ class BlobTransfers:
     def read_done(
         self, peer: bytes, digest: bytes, offset: int, size: int, data: bytes | None
     ) -> list[Action]:
-        """Take the host's answer to a `Read` action, and send the chunk. `data` is None if it is
-        missing."""
+        """Take the host's answer to a `ReadBlobPart` action, and send the chunk. `data` is None if
+        it is missing."""
         reads = self._reads.get(peer, set())
         if (digest, offset, size) not in reads:
             return []  # the peer has left meanwhile
@@ -185,15 +187,15 @@ class BlobTransfers:
         if not reads:
             del self._reads[peer]
         if data is None:
-            return [Send(peer, BlobMissing(digest=digest))]
-        return [Send(peer, BlobChunk(digest=digest, offset=offset, data=data))]
+            return [SendBlobMessage(peer, BlobMissing(digest=digest))]
+        return [SendBlobMessage(peer, BlobChunk(digest=digest, offset=offset, data=data))]
 
     def measured(self, peer: bytes, digest: bytes, size: int | None) -> list[Action]:
         """Take the host's answer to a `Measure` action. `size` is None if the host lacks the
         blob."""
         if size is None:
-            return [Send(peer, BlobMissing(digest=digest))]
-        return [Send(peer, BlobOffer(digest=digest, size=size))]
+            return [SendBlobMessage(peer, BlobMissing(digest=digest))]
+        return [SendBlobMessage(peer, BlobOffer(digest=digest, size=size))]
 
     def stored(self, digest: bytes) -> list[Action]:
         """Take the host's answer to a `Complete` action: the blob is verified and stored
@@ -203,7 +205,7 @@ class BlobTransfers:
         actions: list[Action] = []
         for peer in sorted(fetch.offered_by):
             if fetch.sources <= {peer}:
-                actions += [Supplied(peer, digest), Send(peer, BlobHave(digest=digest))]
+                actions += [Supplied(peer, digest), SendBlobMessage(peer, BlobHave(digest=digest))]
             else:
                 self._lookups[peer, digest] = fetch.size
                 actions.append(Lookup(peer, digest, fetch.size))
@@ -247,7 +249,7 @@ class BlobTransfers:
                 search = self._size_queries.get(message.digest)
                 if search is not None and peer == search.holder:
                     del self._size_queries[message.digest]
-                    return [Failed(message.digest, "it does not hold it")]
+                    return [BlobFetchFailed(message.digest, "it does not hold it")]
                 return self._continue_without(peer, self._fetches.get(message.digest), now_ms)
 
     def peer_away(self, peer: bytes, now_ms: int) -> list[Action]:
@@ -276,13 +278,13 @@ class BlobTransfers:
                 continue
             offer.attempts += 1
             offer.deadline_ms = now_ms + OFFER_TIMEOUT_MS
-            actions.append(Send(peer, BlobOffer(digest=digest, size=offer.size)))
+            actions.append(SendBlobMessage(peer, BlobOffer(digest=digest, size=offer.size)))
         for digest, search in list(self._size_queries.items()):
             if search.deadline_ms > now_ms:
                 continue
             if search.attempts >= STRIKES_MAX:
                 del self._size_queries[digest]
-                actions.append(Failed(digest, "it does not answer"))
+                actions.append(BlobFetchFailed(digest, "it does not answer"))
                 continue
             search.attempts += 1
             search.deadline_ms = now_ms + OFFER_TIMEOUT_MS
@@ -319,7 +321,7 @@ class BlobTransfers:
         if read in reads or len(reads) >= READS_PEER_MAX:
             return []
         reads.add(read)
-        return [Read(peer, *read)]
+        return [ReadBlobPart(peer, *read)]
 
     def _on_chunk(self, peer: bytes, chunk: BlobChunk, now_ms: int) -> list[Action]:
         fetch = self._fetches.get(chunk.digest)
@@ -337,7 +339,7 @@ class BlobTransfers:
         for offset, (asked_peer, _) in fetch.waiting.items():
             if asked_peer == peer:  # the peer delivers, if slowly
                 fetch.waiting[offset] = (peer, now_ms + CHUNK_TIMEOUT_MS)
-        write = Write(chunk.digest, chunk.offset, chunk.data)
+        write = WriteBlobPart(chunk.digest, chunk.offset, chunk.data)
         return [write, *self._request_chunks(fetch, now_ms)]
 
     # --- one fetch ----------------------------------------------------------------------------
@@ -352,7 +354,7 @@ class BlobTransfers:
         fetch.waiting.clear()
         fetch.sources.clear()
         fetch.complete = False
-        return [Begin(fetch.digest, fetch.size)]
+        return [BeginBlob(fetch.digest, fetch.size)]
 
     def _request_chunks(self, fetch: _Fetch, now_ms: int) -> list[Action]:
         """Request chunks until WINDOW_CHUNKS are outstanding, or end a fetch that is complete or
@@ -363,7 +365,7 @@ class BlobTransfers:
             fetch.complete = True
             return [Complete(fetch.digest)]
         if not fetch.holders or fetch.timeouts >= TIMEOUTS_MAX:
-            failed = Failed(fetch.digest, "no holder delivers it")
+            failed = BlobFetchFailed(fetch.digest, "no holder delivers it")
             return [failed, *self.cancel(fetch.digest)]
         peer = fetch.holders[0]
         actions: list[Action] = []
@@ -373,7 +375,9 @@ class BlobTransfers:
             offset = fetch.missing.pop()
             fetch.waiting[offset] = (peer, now_ms + CHUNK_TIMEOUT_MS)
             size = fetch.chunk_size(offset)
-            actions.append(Send(peer, BlobWant(digest=fetch.digest, offset=offset, size=size)))
+            actions.append(
+                SendBlobMessage(peer, BlobWant(digest=fetch.digest, offset=offset, size=size))
+            )
         return actions
 
     def _count_timeout(self, fetch: _Fetch, peer: bytes) -> None:
@@ -408,5 +412,5 @@ class BlobTransfers:
             fetch.missing.append(offset)
 
 
-def _ask_size(digest: bytes, peer: bytes) -> Send:
-    return Send(peer, BlobWant(digest=digest, offset=BLOB_BYTES_MAX, size=1))
+def _ask_size(digest: bytes, peer: bytes) -> SendBlobMessage:
+    return SendBlobMessage(peer, BlobWant(digest=digest, offset=BLOB_BYTES_MAX, size=1))

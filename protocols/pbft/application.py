@@ -10,11 +10,11 @@ from crdt.log import Entry
 from crdt.tasks import TaskRow
 from protocols.ledger.operations.operation import Operation
 from protocols.pbft.committee import Committee
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class BatchOutcome:
     """The result of executing a batch: the new entry of the committee's log, and the facts (records
     of changes) in that entry."""
 
@@ -50,14 +50,14 @@ class Application(Protocol):
     def admit(self, signer: bytes, operation: Operation) -> str | None:
         """Why the operation cannot be batched now (a cheap check), or None."""
 
-    def awaits_company(self, requests: Iterable[Request]) -> bool:
+    def awaits_company(self, requests: Iterable[VerifiedOperation]) -> bool:
         """True if other accounts are about to send related operations, so that the primary should
         wait a moment. This only saves time: a batch without them is equally valid.
         """
 
     def execute(
-        self, position: int, time_ms: int, digest: bytes, requests: Sequence[Request]
-    ) -> Outcome:
+        self, position: int, time_ms: int, digest: bytes, requests: Sequence[VerifiedOperation]
+    ) -> BatchOutcome:
         """Execute the batch at `position`, which is `get_position() + 1`."""
 
     def dump_state(self) -> bytes:

@@ -29,12 +29,12 @@ from protocols.messages import (
     compute_batch_digest,
 )
 from protocols.pbft.core import Core, Load
-from protocols.pbft.followers import FOLLOWERS_MAX, STATUS_VALID_MS, Followers
+from protocols.pbft.followers import FOLLOWERS_MAX, STATUS_VALID_MS, LogFollowers
 from protocols.pbft.proof import check_commit_proof
-from protocols.pbft.repeats import Turns, stretch
+from protocols.pbft.repeats import RepeatTurns, stretch
 from protocols.pbft.state_server import StateServer
 from protocols.pbft.state_transfer import StateTransfer
-from protocols.step import Fault, Send, ServeBatches, Step
+from protocols.step import PeerFault, Send, ServeBatches, Step
 
 STATUS_STUCK_MS = 300
 STATUS_IDLE_MS = 1_000
@@ -61,8 +61,8 @@ class CatchUp:
         self._stuck_after_ms = 0
         self._complaint_view: int | None = None
         self._resend_after_ms: dict[bytes, int] = {}
-        self._turns = Turns(core.committee, core.me)
-        self._followers = Followers(core.committee, core.me)
+        self._turns = RepeatTurns(core.committee, core.me)
+        self._followers = LogFollowers(core.committee, core.me)
         self._shunned_until_ms: dict[bytes, int] = {}
         self._fetch: tuple[bytes, int] | None = None
         """The outstanding request for batches: the peer that was asked, and its deadline."""
@@ -111,7 +111,7 @@ class CatchUp:
 
     def end_wait(self, now_ms: int) -> Step:
         """Stop waiting for followers' batches after a restore from a backup (see
-        `Memory.end_wait`). From now on, only members' claims count."""
+        `SigningMemory.end_wait`). From now on, only members' claims count."""
         core = self._core
         step = Step()
         if core.memory.is_waiting_alone():
@@ -343,7 +343,7 @@ class CatchUp:
                     core.heads.accept(batch.certificate, step)
         except InvalidBytes as error:
             # The batches executed so far remain valid, and their step must reach the ledger.
-            step.faults.append(Fault(peer, str(error)))
+            step.faults.append(PeerFault(peer, str(error)))
             self._give_up_on(peer, now_ms)
         if (core.executed, core.heads.certified) != before:
             self._failed_sources.clear()

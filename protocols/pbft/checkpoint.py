@@ -16,9 +16,9 @@ from identity.certificate import Certificate
 from identity.envelope import Context, Statement
 from identity.errors import EconodeError
 from protocols.messages import CHECKPOINT_KIND, Checkpoint
-from protocols.pbft.quorum import Tally
+from protocols.pbft.quorum import VoteTally
 from protocols.pbft.trail import WINDOW_CHECKPOINTS, Passed
-from protocols.step import Equivocation, Persist, Snapshot, Step
+from protocols.step import Equivocation, Persist, StateSnapshot, Step
 
 if TYPE_CHECKING:
     from protocols.pbft.core import Core
@@ -43,7 +43,7 @@ class Checkpoints:
         self._core = core
         self.interval = interval
         self.snapshot_checkpoints = snapshot_checkpoints
-        self._tallies: dict[int, Tally] = {}
+        self._tallies: dict[int, VoteTally] = {}
         self._own: dict[int, Checkpoint] = {}
         self.window = WINDOW_CHECKPOINTS * interval
         self._signed_position = 0
@@ -158,8 +158,8 @@ class Checkpoints:
             return own
         return own + [statement.data for statement in self.certificate.rebuild_statements()]
 
-    def _get_tally(self, position: int) -> Tally:
-        return self._tallies.setdefault(position, Tally())
+    def _get_tally(self, position: int) -> VoteTally:
+        return self._tallies.setdefault(position, VoteTally())
 
     def _try_stabilise(self, position: int, step: Step) -> None:
         own = self._own.get(position)
@@ -199,7 +199,7 @@ class Checkpoints:
         state = self._states.get(position)
         if state is not None:
             slot = (self._core.committee.id, position)
-            step.states.append(Snapshot(*slot, certificate.encode(), state))
+            step.states.append(StateSnapshot(*slot, certificate.encode(), state))
         self._forget(position)
 
     def _persist(self, certificate: Certificate, position: int, step: Step) -> None:
@@ -220,7 +220,7 @@ class Checkpoints:
             for old in [s for s in known if s <= position]:
                 del known[old]
 
-    def _check_no_other_quorum(self, tally: Tally, own: bytes, position: int) -> None:
+    def _check_no_other_quorum(self, tally: VoteTally, own: bytes, position: int) -> None:
         core = self._core
         for other in {statement.payload for statement in tally.get_statements()} - {own}:
             if tally.collect(other, core.committee.q, core.check) is not None:

@@ -47,14 +47,14 @@ from protocols.pbft.clock import ClockReadings
 from protocols.pbft.committee import Committee
 from protocols.pbft.epoch import find_end, note_end
 from protocols.pbft.heads import Heads
-from protocols.pbft.memory import Memory
-from protocols.pbft.pool import Pool, Request
+from protocols.pbft.memory import SigningMemory
+from protocols.pbft.pool import RequestPool, VerifiedOperation
 from protocols.pbft.quorum import Check
 from protocols.pbft.reproposals import Reproposals
-from protocols.pbft.slot import Prepared, PreparedRow, Proposal, Slot
+from protocols.pbft.slot import AcceptedProposal, PreparedCertificate, PreparedRow, Slot
 from protocols.pbft.suspicion import Suspicion
 from protocols.pbft.view_change import ViewChanger
-from protocols.step import Equivocation, Executed, Persist, Send, Step
+from protocols.step import BatchToStore, Equivocation, Persist, Send, Step
 
 PIPELINE_MAX = 4
 """The most proposals of a primary that may be unexecuted at once. At this limit, requests
@@ -65,10 +65,10 @@ limit keeps VIEW-CHANGE messages small."""
 PIPELINE_EARLY_OPERATIONS = 128
 """While a proposal is unexecuted, a primary proposes again only once this many requests wait."""
 
-Load = Callable[[Sequence[bytes]], tuple[Request, ...]]
+Load = Callable[[Sequence[bytes]], tuple[VerifiedOperation, ...]]
 """Verifies operations; raises InvalidBytes for the first that is not valid."""
 
-Screen = Callable[[Request, bytes], bool]
+Screen = Callable[[VerifiedOperation, bytes], bool]
 """The node owner's filter: whether this member may order a request that the given peer
 delivered."""
 
@@ -92,13 +92,13 @@ class Core:
         self.view = 0
         self.end = find_end(committee, application)
         """The position that decided the next epoch's members, once it is executed."""
-        self.pool = Pool(application.get_next_nonce)
+        self.pool = RequestPool(application.get_next_nonce)
         self.clock = ClockReadings(committee)
         self.views = ViewChanger(self)
         self.suspicion = Suspicion(self)
         self.again = Reproposals(self)
         """The batches of earlier views that this member, as a new primary, must propose again."""
-        self.memory = Memory(self)
+        self.memory = SigningMemory(self)
         self.checkpoints = Checkpoints(self, checkpoint_batches, snapshot_checkpoints)
         self.heads = Heads(self)
         self.check = check
@@ -129,13 +129,13 @@ class Core:
         context = Context(self.committee.network, self.committee.id, self.committee.epoch, kind)
         return envelope.sign(self.key, context, schema.encode(payload))
 
-    def _passes_screens(self, request: Request, peer: bytes) -> bool:
+    def _passes_screens(self, request: VerifiedOperation, peer: bytes) -> bool:
         return all(screen(request, peer) for screen in self.screens)
 
     # --- inputs -------------------------------------------------------------------------------
 
     def on_requests(
-        self, requests: Iterable[Request], now_ms: int, peer: bytes | None = None
+        self, requests: Iterable[VerifiedOperation], now_ms: int, peer: bytes | None = None
     ) -> Step:
         """Add verified operations, from `peer` or from this node itself, to the pool for
         ordering."""
@@ -181,7 +181,7 @@ class Core:
                 # No blame: the sender's NEW-VIEW may announce this batch, which then needs no clock
                 # readings.
                 return step
-        slot.proposal = Proposal(message, statement, hop, requests)
+        slot.proposal = AcceptedProposal(message, statement, hop, requests)
         self.pool.note_proposed(requests)
         self._accept(slot, message, step)
         self._advance(slot, now_ms, step)
@@ -228,7 +228,7 @@ class Core:
             if reading is None or self.clock.is_stale(oldest_position, now_ms):
                 if in_flight:
                     return
-                requests: list[Request] = []  # an empty batch brings fresh clock readings
+                requests: list[VerifiedOperation] = []  # an empty batch brings fresh clock readings
             else:
                 requests = self.pool.take(BATCH_OPERATIONS_MAX, BATCH_BYTES_MAX)
                 if not requests and (in_flight or not is_due):
@@ -241,7 +241,7 @@ class Core:
     def propose_at(
         self,
         position: int,
-        requests: Sequence[Request],
+        requests: Sequence[VerifiedOperation],
         time_ms: int,
         clock: tuple[bytes, ...],
         now_ms: int,
@@ -258,7 +258,7 @@ class Core:
             clock=clock,
         )
         slot = self.get_slot(position)
-        slot.proposal = Proposal(message, statement, hop, tuple(requests))
+        slot.proposal = AcceptedProposal(message, statement, hop, tuple(requests))
         self._accept(slot, message, step)
         step.sends.append(Send(None, hop))
         self._advance(slot, now_ms, step)
@@ -377,7 +377,7 @@ class Core:
             pre_prepare=slot.proposal.statement.data,
             prepares=tuple(chosen),
         )
-        slot.prepared = Prepared(proof, slot.proposal.hop, slot.proposal.requests)
+        slot.prepared = PreparedCertificate(proof, slot.proposal.hop, slot.proposal.requests)
         row = PreparedRow(proof, schema.encode(slot.proposal.hop), slot.own_commit.data)
         step.persist.append(self._row("prepared", message, schema.encode(row)))
         slot.commits.add(slot.own_commit, message.digest, is_verified=True, check=self.check)
@@ -409,7 +409,7 @@ class Core:
         self,
         position: int,
         time_ms: int,
-        requests: Sequence[Request],
+        requests: Sequence[VerifiedOperation],
         proof: tuple[bytes, ...],
         now_ms: int,
         step: Step,
@@ -423,7 +423,7 @@ class Core:
         self.pool.drop_refused(requests, self.application.admit)
         self.next_position = max(self.next_position, position + 1)
         step.executed.append(
-            Executed(
+            BatchToStore(
                 committee=self.committee.id,
                 position=position,
                 digest=digest,

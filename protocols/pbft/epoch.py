@@ -43,7 +43,7 @@ def note_end(core: Core, position: int, now_ms: int) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class EpochEntry:
     """The proof needed to enter an epoch: `certificate` is of the head at `committee.start`."""
 
     committee: Committee
@@ -52,7 +52,7 @@ class Entry:
     """The vote log row of the checkpoint whose state this member fetched, if it skipped epochs."""
 
 
-def find_entry(core: Core, skipped: Entry | None) -> Entry | None:
+def find_entry(core: Core, skipped: EpochEntry | None) -> EpochEntry | None:
     """Return the proof for entering the next epoch, or None if it is too early. The present epoch
     is over once q members have signed its last head, and this node has stored that head durably.
     `skipped` is the proof for a later epoch whose state this node has fetched; it takes precedence.
@@ -63,7 +63,7 @@ def find_entry(core: Core, skipped: Entry | None) -> Entry | None:
         return skipped
     if core.heads.certified < core.end or core.heads.certificate is None:
         return None
-    return Entry(core.application.get_committee(), core.heads.certificate)
+    return EpochEntry(core.application.get_committee(), core.heads.certificate)
 
 
 def is_over(core: Core) -> bool:

@@ -41,7 +41,7 @@ class Offence:
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class StatementPair:
     """Two contradictory statements, parsed. Neither signatures nor membership have been checked."""
 
     committee: bytes
@@ -70,7 +70,7 @@ def check_equivocation(committee: Committee, first: bytes, second: bytes) -> Off
     return pair.name(committee.network)
 
 
-def read_equivocation(first: bytes, second: bytes) -> Pair:
+def read_equivocation(first: bytes, second: bytes) -> StatementPair:
     """Parse two statements. Raises InvalidBytes unless they have the same signer, kind and slot,
     and contradict each other."""
     one, slot, digest = _parse_vote(first)
@@ -81,7 +81,7 @@ def read_equivocation(first: bytes, second: bytes) -> Pair:
         raise InvalidSchema("statements of different signers, kinds or slots contradict nothing")
     if digest == other_digest:
         raise InvalidSchema("the two statements say the same")
-    return Pair(one.committee, one.epoch, one.kind, slot, (one, other))
+    return StatementPair(one.committee, one.epoch, one.kind, slot, (one, other))
 
 
 def read_epoch(data: bytes) -> int:

@@ -22,7 +22,7 @@ def list_notifiers(committee: Committee, follower: bytes) -> list[bytes]:
     return [committee.members[(first + offset) % committee.n] for offset in range(committee.f + 1)]
 
 
-class Followers:
+class LogFollowers:
     """The followers that this member notifies."""
 
     def __init__(self, committee: Committee, me: bytes) -> None:

@@ -8,7 +8,7 @@ from identity.certificate import Certificate
 from identity.envelope import Context, Statement
 from identity.errors import InvalidCertificate
 from protocols.messages import CERTIFICATE_BYTES_MAX
-from protocols.pbft.quorum import Tally
+from protocols.pbft.quorum import VoteTally
 from protocols.step import Certified, Equivocation, Step
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ class Heads:
 
     def __init__(self, core: Core) -> None:
         self._core = core
-        self._tallies: dict[int, Tally] = {}
+        self._tallies: dict[int, VoteTally] = {}
         self._hashes: dict[int, bytes] = {}
         self._newest_vote: Statement | None = None
         self.certified = core.committee.start
@@ -85,8 +85,8 @@ class Heads:
     def get_newest(self) -> bytes | None:
         return None if self._newest_vote is None else self._newest_vote.data
 
-    def _get_tally(self, position: int) -> Tally:
-        return self._tallies.setdefault(position, Tally())
+    def _get_tally(self, position: int) -> VoteTally:
+        return self._tallies.setdefault(position, VoteTally())
 
     def _try_certify(self, position: int, step: Step) -> None:
         core, digest = self._core, self._hashes.get(position)

@@ -53,7 +53,7 @@ _KINDS: dict[str, type[PrePrepare | Prepare | Commit | ViewChange]] = {
 }
 
 
-class Memory:
+class SigningMemory:
     """Decides whether this member may sign, from the others' records of its earlier votes."""
 
     def __init__(self, core: Core) -> None:
@@ -113,7 +113,7 @@ class Memory:
         committee = self._core.committee
         step.persist.append(Persist(committee.id, "passed", 0, 0, b"", committee.epoch))
 
-    def follow(self, former: Memory) -> None:
+    def follow(self, former: SigningMemory) -> None:
         """Carry the `restored` mark into a new epoch: forgotten statements may belong to it."""
         if former._is_restored:
             self.mark_restored()

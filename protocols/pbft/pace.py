@@ -38,7 +38,7 @@ MEASURED_MS_MIN = 1_000
 PPM = 1_000_000
 
 
-class Pace:
+class PrimaryPace:
     """One member's measurements of the present primary, and of the last few."""
 
     def __init__(self, views: int) -> None:

@@ -27,7 +27,7 @@ GATHER_OPERATIONS_MAX = 64
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class VerifiedOperation:
     """A signed operation, verified. `digest` is the SHA-256 of its statement, `data`."""
 
     digest: bytes
@@ -40,14 +40,14 @@ Admit = Callable[[bytes, Operation], str | None]
 """Returns the reason why a signer's operation cannot go into a batch now, or None if it can."""
 
 
-class Pool:
+class RequestPool:
     """Requests by account and nonce. `get_nonce(account)` is the next nonce to execute."""
 
     def __init__(self, get_nonce: Callable[[bytes], int]) -> None:
         self._get_nonce = get_nonce
-        self._by_account: dict[bytes, dict[int, Request]] = {}
+        self._by_account: dict[bytes, dict[int, VerifiedOperation]] = {}
         self._proposed: dict[bytes, int] = {}
-        self._by_digest: dict[bytes, Request] = {}
+        self._by_digest: dict[bytes, VerifiedOperation] = {}
         self._turns: deque[bytes] = deque()
         self._queued_accounts: set[bytes] = set()
         self._waiting_since_ms: dict[bytes, int] = {}
@@ -56,23 +56,23 @@ class Pool:
         self._wait_start_ms = 0
         """When the wait for the next batch began: the arrival of a request in the empty pool, or
         the execution of the last batch with operations."""
-        self._last_batch: tuple[Request, ...] = ()
+        self._last_batch: tuple[VerifiedOperation, ...] = ()
         """The batch that was executed last."""
 
     def __len__(self) -> int:
         return len(self._by_digest)
 
-    def get(self, digest: bytes) -> Request | None:
+    def get(self, digest: bytes) -> VerifiedOperation | None:
         return self._by_digest.get(digest)
 
-    def requests(self) -> Iterable[Request]:
+    def requests(self) -> Iterable[VerifiedOperation]:
         return self._by_digest.values()
 
     def get_oldest_ms(self) -> int | None:
         """The time since which the longest-waiting executable request has waited, or None."""
         return next(iter(self._waiting_since_ms.values()), None)
 
-    def add(self, request: Request, now_ms: int) -> bool:
+    def add(self, request: VerifiedOperation, now_ms: int) -> bool:
         """Add a request. False if the pool is full, or already has a request with that account and
         nonce."""
         nonces = self._by_account.setdefault(request.signer, {})
@@ -91,7 +91,7 @@ class Pool:
         return True
 
     def find_gathered_ms(
-        self, now_ms: int, awaits_company: Callable[[Iterable[Request]], bool]
+        self, now_ms: int, awaits_company: Callable[[Iterable[VerifiedOperation]], bool]
     ) -> int | None:
         """Until when to wait for more requests before proposing; None when there is no need to
         wait."""
@@ -107,9 +107,9 @@ class Pool:
             return until_ms
         return None
 
-    def take(self, count_max: int, bytes_max: int) -> list[Request]:
+    def take(self, count_max: int, bytes_max: int) -> list[VerifiedOperation]:
         """The next requests to propose; they stay in the pool until they are executed."""
-        batch: list[Request] = []
+        batch: list[VerifiedOperation] = []
         size = 0
         idle_turns = 0
         while self._turns and idle_turns < len(self._turns):
@@ -131,13 +131,13 @@ class Pool:
                 idle_turns = 0
         return batch
 
-    def note_proposed(self, requests: Iterable[Request]) -> None:
+    def note_proposed(self, requests: Iterable[VerifiedOperation]) -> None:
         """Mark the requests of an accepted proposal, so that they are not proposed again."""
         for request in requests:
             last = self._proposed.get(request.signer, 0)
             self._proposed[request.signer] = max(last, request.operation.nonce)
 
-    def drop_refused(self, requests: Iterable[Request], admit: Admit) -> None:
+    def drop_refused(self, requests: Iterable[VerifiedOperation], admit: Admit) -> None:
         """Drop all waiting requests of each signer of `requests` whose next request is no longer
         admissible: without that one, none of its later ones can be executed.
         """
@@ -149,14 +149,14 @@ class Pool:
                 self._proposed.pop(account, None)
                 self._waiting_since_ms.pop(account, None)
 
-    def get_next(self, account: bytes) -> Request | None:
+    def get_next(self, account: bytes) -> VerifiedOperation | None:
         """The request with the account's next nonce."""
         return self._by_account.get(account, {}).get(self._get_nonce(account))
 
-    def list_oldest(self, count_max: int, bytes_max: int) -> list[Request]:
+    def list_oldest(self, count_max: int, bytes_max: int) -> list[VerifiedOperation]:
         """Requests that are in no accepted proposal yet, in the order of nonces, beginning with the
         accounts that wait longest. At least one if there is any."""
-        found: list[Request] = []
+        found: list[VerifiedOperation] = []
         size = 0
         for account in self._waiting_since_ms:
             nonces = self._by_account[account]
@@ -173,7 +173,7 @@ class Pool:
         """Allow the requests that the former primary proposed to be proposed again."""
         self._proposed.clear()
 
-    def on_executed(self, requests: Iterable[Request], now_ms: int) -> None:
+    def on_executed(self, requests: Iterable[VerifiedOperation], now_ms: int) -> None:
         """Drop the executed requests, and other requests of their signers whose nonces are now
         used."""
         self._last_batch = tuple(requests)
@@ -201,7 +201,7 @@ class Pool:
                 del self._by_account[account]
                 self._proposed.pop(account, None)
 
-    def _get_next(self, account: bytes) -> Request | None:
+    def _get_next(self, account: bytes) -> VerifiedOperation | None:
         return self._by_account.get(account, {}).get(self._get_unproposed(account))
 
     def _get_unproposed(self, account: bytes) -> int:

@@ -23,7 +23,7 @@ class _Vote:
     is_verified: bool
 
 
-class Tally:
+class VoteTally:
     """The votes of one phase for one slot, at most one per signer."""
 
     __slots__ = ("_votes",)

@@ -17,7 +17,7 @@ def stretch(pause_ms: int, committee: Committee) -> int:
     return max(pause_ms, pause_ms * committee.f // 2)
 
 
-class Turns:
+class RepeatTurns:
     """Spreads retransmissions that any member could send (a proposal, a NEW-VIEW) over the members.
 
     A member answers only every f-th request of a waiting peer. With about 3f members, each request

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from identity.errors import InvalidSchema
 from protocols.messages import FetchBody, GiveBody, compute_batch_digest
 from protocols.pbft.new_view import NULL_DIGEST
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.step import Send, Step
 
 if TYPE_CHECKING:
@@ -93,7 +93,9 @@ class Reproposals:
         core = self._core
         return core.is_primary and core.views.is_active and core.memory.may_sign()
 
-    def _find_batch(self, position: int, digest: bytes) -> tuple[int, tuple[Request, ...]] | None:
+    def _find_batch(
+        self, position: int, digest: bytes
+    ) -> tuple[int, tuple[VerifiedOperation, ...]] | None:
         if digest == NULL_DIGEST:
             return 0, ()
         slot = self._core.slots.get(position)
@@ -102,7 +104,12 @@ class Reproposals:
         return None
 
     def _propose(
-        self, position: int, time_ms: int, requests: tuple[Request, ...], now_ms: int, step: Step
+        self,
+        position: int,
+        time_ms: int,
+        requests: tuple[VerifiedOperation, ...],
+        now_ms: int,
+        step: Step,
     ) -> None:
         del self._pending[position]
         self._core.pool.note_proposed(requests)

@@ -11,7 +11,7 @@ from identity.certificate import Certificate
 from protocols.messages import FRAME_BYTES_MAX, VOTE_BYTES_MAX, Checkpoint, PrePrepare, Propose
 from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core, Load
-from protocols.pbft.slot import Prepared, PreparedRow, Proposal
+from protocols.pbft.slot import AcceptedProposal, PreparedCertificate, PreparedRow
 from protocols.pbft.view_change import ViewRow
 from protocols.step import Persist, Step
 
@@ -80,7 +80,7 @@ def _restore_accepted(core: Core, row: Persist, load: Load) -> None:
     if message.seq <= core.checkpoints.low:
         return
     slot = core.get_slot(message.seq)
-    slot.proposal = Proposal(message, statement, hop, load(hop.operations))
+    slot.proposal = AcceptedProposal(message, statement, hop, load(hop.operations))
     if statement.signer != core.me:
         core.vote_prepare(slot, message)
 
@@ -91,7 +91,7 @@ def _restore_prepared(core: Core, row: Persist, load: Load) -> None:
         return
     hop = schema.convert(cbor.decode_hop(prepared.hop, size_max=ROW_BYTES_MAX), Propose)
     slot = core.get_slot(row.seq)
-    slot.prepared = Prepared(prepared.proof, hop, load(hop.operations))
+    slot.prepared = PreparedCertificate(prepared.proof, hop, load(hop.operations))
     if row.view == core.view and core.views.is_active and slot.proposal is not None:
         slot.own_commit = envelope.parse(prepared.own_commit, size_max=VOTE_BYTES_MAX)
         digest = prepared.proof.digest

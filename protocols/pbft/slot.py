@@ -6,18 +6,18 @@ import msgspec
 
 from identity.envelope import Statement
 from protocols.messages import PreparedProof, PrePrepare, Propose
-from protocols.pbft.pool import Request
-from protocols.pbft.quorum import Tally
+from protocols.pbft.pool import VerifiedOperation
+from protocols.pbft.quorum import VoteTally
 
 
 @dataclass(frozen=True, slots=True)
-class Proposal:
+class AcceptedProposal:
     """An accepted PRE-PREPARE with its batch."""
 
     message: PrePrepare
     statement: Statement
     hop: Propose
-    requests: tuple[Request, ...]
+    requests: tuple[VerifiedOperation, ...]
 
 
 class PreparedRow(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -29,12 +29,12 @@ class PreparedRow(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedCertificate:
     """The prepared certificate of the highest view, kept across views, with its batch."""
 
     proof: PreparedProof
     hop: Propose
-    requests: tuple[Request, ...]
+    requests: tuple[VerifiedOperation, ...]
 
 
 @dataclass(slots=True)
@@ -44,12 +44,12 @@ class Slot:
     """
 
     position: int
-    proposal: Proposal | None = None
-    prepares: Tally = field(default_factory=Tally)
-    commits: Tally = field(default_factory=Tally)
+    proposal: AcceptedProposal | None = None
+    prepares: VoteTally = field(default_factory=VoteTally)
+    commits: VoteTally = field(default_factory=VoteTally)
     own_prepare: Statement | None = None
     own_commit: Statement | None = None
-    prepared: Prepared | None = None
+    prepared: PreparedCertificate | None = None
     proof: tuple[bytes, ...] | None = None
     """q COMMIT statements once committed."""
 
@@ -62,4 +62,4 @@ class Slot:
         """Forget the former view's proposal and votes, but keep the prepared and commit
         certificates."""
         self.proposal = self.own_prepare = self.own_commit = None
-        self.prepares, self.commits = Tally(), Tally()
+        self.prepares, self.commits = VoteTally(), VoteTally()

@@ -41,7 +41,7 @@ from protocols.messages import (
 )
 from protocols.pbft.checkpoint import Diverged
 from protocols.pbft.committee import Committee
-from protocols.pbft.epoch import Entry, note_end
+from protocols.pbft.epoch import EpochEntry, note_end
 from protocols.pbft.followed import Followed
 from protocols.pbft.followers import FOLLOWERS_MAX
 from protocols.state_tree import (
@@ -52,7 +52,7 @@ from protocols.state_tree import (
     hash_chunks,
     is_chunk,
 )
-from protocols.step import ChunkFetched, Fault, Persist, Send, Step, TransferBegun, Transferred
+from protocols.step import ChunkFetched, PeerFault, Persist, Send, Step, TransferBegun, Transferred
 
 if TYPE_CHECKING:
     from protocols.pbft.core import Core
@@ -69,7 +69,7 @@ LIAR_SHUN_MS = 600_000
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class CertifiedState:
     """A state that q members certified."""
 
     checkpoint: Checkpoint
@@ -88,7 +88,7 @@ class _Source:
     """A peer that offered a state. `asked` holds the chunks requested from it, which are due by
     `deadline_ms`."""
 
-    target: Target | None = None
+    target: CertifiedState | None = None
     asked: set[int] = field(default_factory=set)
     deadline_ms: int = 0
     timeout_ms: int = CHUNK_TIMEOUT_MS
@@ -105,7 +105,7 @@ class StateTransfer:
         """The sources by peer. Only members and `followers` are sources, which bounds the size."""
         self.followers: frozenset[bytes] = frozenset()
         """Non-members that are also asked for a state."""
-        self._target: Target | None = None
+        self._target: CertifiedState | None = None
         self._chunks: dict[int, bytes] = {}
         self._asking_until_ms: int | None = None
         self._gain_min = 1
@@ -115,7 +115,7 @@ class StateTransfer:
         """Members that had not answered when the wait for offers ended without any."""
         self._proven_epochs = Followed(core.committee)
         self._asked_epoch = core.committee.epoch
-        self.skipped: Entry | None = None
+        self.skipped: EpochEntry | None = None
         """Set when a loaded state belongs to a later epoch than the core's: the proof that this
         node needs to enter that epoch."""
 
@@ -251,7 +251,7 @@ class StateTransfer:
             if core.end is not None and end.entry.header.position == core.end:
                 core.heads.accept(end.certificate, step)
 
-    def _parse(self, data: bytes, size: int, root: bytes) -> Target | None:
+    def _parse(self, data: bytes, size: int, root: bytes) -> CertifiedState | None:
         """Verify an offered state. None if the members of its epoch are unknown, or this program
         lacks their rules. Raises InvalidBytes.
         """
@@ -267,7 +267,7 @@ class StateTransfer:
         checkpoint = schema.decode(certificate.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
         if checkpoint.state != compute_digest(size, root):
             raise InvalidSchema("size and root do not give the digest of the checkpoint")
-        target = Target(checkpoint, certificate, size, root)
+        target = CertifiedState(checkpoint, certificate, size, root)
         if all(source.target != target for source in self._sources.values()):
             certificate.check(committee.members, committee.q)
         return target
@@ -298,7 +298,7 @@ class StateTransfer:
         self._is_fetching = True
         self._go_on(now_ms, step)
 
-    def _begin(self, target: Target, step: Step) -> None:
+    def _begin(self, target: CertifiedState, step: Step) -> None:
         self._target = target
         self._chunks = {}
         step.states.append(
@@ -366,7 +366,7 @@ class StateTransfer:
             source.asked.clear()
             self._request(now_ms, step)
         elif not is_chunk(given.data, given.chunk, given.path, target.size, target.root):
-            step.faults.append(Fault(peer, "a chunk that is not of the state it was asked for"))
+            step.faults.append(PeerFault(peer, "a chunk that is not of the state it was asked for"))
             source.target = None
             source.asked.clear()
             source.shunned_until_ms = now_ms + LIAR_SHUN_MS
@@ -399,7 +399,7 @@ class StateTransfer:
         else:
             self._request(now_ms, step)
 
-    def _finish(self, target: Target, now_ms: int, step: Step) -> None:
+    def _finish(self, target: CertifiedState, now_ms: int, step: Step) -> None:
         data = b"".join(chunk for _, chunk in sorted(self._chunks.items()))
         leaves = hash_chunks(cut(data))
         if (len(data), StateTree(leaves).root) != (target.size, target.root):
@@ -411,7 +411,9 @@ class StateTransfer:
         self._chunks = {}
         self._load(target, data, leaves, now_ms, step)
 
-    def _load(self, target: Target, data: bytes, leaves: bytes, now_ms: int, step: Step) -> None:
+    def _load(
+        self, target: CertifiedState, data: bytes, leaves: bytes, now_ms: int, step: Step
+    ) -> None:
         """Continue from a proven state. Raises Diverged when it cannot be loaded."""
         core = self._core
         checkpoint = target.checkpoint
@@ -455,14 +457,14 @@ class StateTransfer:
         core.execute_ready(now_ms, step)
 
     def _skip_to_epoch(
-        self, target: Target, committee: Committee, end: EpochEnd, now_ms: int
+        self, target: CertifiedState, committee: Committee, end: EpochEnd, now_ms: int
     ) -> None:
         """Prepare to enter the later epoch of the loaded state, which happens once the state is
         durable. This member signs nothing for the skipped batches, since it did not execute them.
         """
         position = target.checkpoint.seq
         proof = target.certificate.encode()
-        self.skipped = Entry(
+        self.skipped = EpochEntry(
             committee,
             Certificate.decode(end.certificate, committee.network, size_max=CERTIFICATE_BYTES_MAX),
             Persist(committee.id, "stable", 0, position, proof, committee.epoch),

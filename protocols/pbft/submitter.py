@@ -20,7 +20,7 @@ from protocols.ledger.operations.operation import (
 )
 from protocols.messages import BATCH_OPERATIONS_MAX, Submit
 from protocols.pbft.committee import Committee
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.step import Send
 
 RESEND_MS = 1_000
@@ -40,7 +40,7 @@ class Submitter:
         self._committee = committee
         self._key = key
         self._next_nonce = next_nonce
-        self._in_flight: OrderedDict[bytes, Request] = OrderedDict()
+        self._in_flight: OrderedDict[bytes, VerifiedOperation] = OrderedDict()
         self._held: set[bytes] = set()
         self._resend_at_ms: int | None = None
 
@@ -56,7 +56,7 @@ class Submitter:
         state."""
         self._next_nonce = max(self._next_nonce, next_nonce)
 
-    def sign(self, body: AnyBody) -> Request | None:
+    def sign(self, body: AnyBody) -> VerifiedOperation | None:
         """Sign `body` with the next nonce. None if IN_FLIGHT_MAX operations are still
         unexecuted."""
         if len(self._in_flight) >= IN_FLIGHT_MAX:
@@ -67,18 +67,18 @@ class Submitter:
         context = Context(committee.network, committee.id, STATEMENT_EPOCH, OPERATION_KIND)
         statement: Statement = envelope.sign(self._key, context, schema.encode(operation))
         digest = hashlib.sha256(statement.data).digest()
-        request = Request(digest, self._key.public, operation, statement.data)
+        request = VerifiedOperation(digest, self._key.public, operation, statement.data)
         self._in_flight[digest] = request
         return request
 
-    def hold(self, request: Request) -> None:
+    def hold(self, request: VerifiedOperation) -> None:
         """Do not send or repeat the request until `release` is called."""
         self._held.add(request.digest)
 
-    def release(self, request: Request) -> None:
+    def release(self, request: VerifiedOperation) -> None:
         self._held.discard(request.digest)
 
-    def adopt(self, request: Request) -> list[Request]:
+    def adopt(self, request: VerifiedOperation) -> list[VerifiedOperation]:
         """Resume sending an operation that was signed before a restart.
 
         Returns the requests to send. Operations with earlier nonces may be lost and would block
@@ -88,7 +88,7 @@ class Submitter:
         nonce = request.operation.nonce
         if not 0 <= nonce - self._next_nonce < IN_FLIGHT_MAX - len(self._in_flight):
             return []
-        fillers: list[Request] = []
+        fillers: list[VerifiedOperation] = []
         while self._next_nonce < nonce:
             filler = self.sign(Transfer(self.account, 1))
             assert filler is not None
@@ -120,7 +120,7 @@ class Submitter:
             self._held.discard(digest)
         self.skip_to(next_nonce)
 
-    def get_overdue(self, now_ms: int) -> list[Request]:
+    def get_overdue(self, now_ms: int) -> list[VerifiedOperation]:
         """The requests to send again now, in order of nonces and at most once in RESEND_MS."""
         if not self._in_flight:
             self._resend_at_ms = None
@@ -134,7 +134,7 @@ class Submitter:
         return []
 
 
-def pack_submits(committee: bytes, requests: Iterable[Request]) -> list[Submit]:
+def pack_submits(committee: bytes, requests: Iterable[VerifiedOperation]) -> list[Submit]:
     """Pack requests into as few `Submit` messages as the size limits allow."""
     packed: list[Submit] = []
     operations: list[bytes] = []

@@ -18,7 +18,7 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from protocols.messages import Status
-from protocols.pbft.pace import Pace
+from protocols.pbft.pace import PrimaryPace
 from protocols.step import Step
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class Suspicion:
 
     def __init__(self, core: Core) -> None:
         self._core = core
-        self.pace = Pace(core.committee.n)
+        self.pace = PrimaryPace(core.committee.n)
         self._lost_ms: dict[bytes, int] = {}
         """Members whose link broke, and when."""
         self._unwanted_views: dict[bytes, int] = {}

@@ -37,7 +37,7 @@ _MEMORY_ROOM = 0.1
 """The share of the memory that must be unused before a run without a reservation starts."""
 
 
-class Obstacle(StrEnum):
+class QueueObstacle(StrEnum):
     """Why a claim waits."""
 
     MEMORY = "it waits for free memory"
@@ -48,7 +48,7 @@ class Obstacle(StrEnum):
 
 
 @dataclass(eq=False)
-class Claim:
+class ResourceClaim:
     """A run's request for resources. The caller may update the fields that begin with `used`."""
 
     buyer: bytes
@@ -72,7 +72,7 @@ class Claim:
     owed_since: float = field(default=inf, init=False)
     due_at: float = field(default=inf, init=False)
     """When those that have passed it are suspended."""
-    passers: WeakSet[Claim] = field(default_factory=WeakSet, init=False)
+    passers: WeakSet[ResourceClaim] = field(default_factory=WeakSet, init=False)
 
     @property
     def cores(self) -> int:
@@ -95,17 +95,17 @@ class FairQueue:
     def __init__(self, capacity: Amounts, half_life_s: float = HALF_LIFE_SECONDS) -> None:
         self.capacity = capacity
         self.use = RecentUse(half_life_s)
-        self.started: dict[Claim, None] = {}
+        self.started: dict[ResourceClaim, None] = {}
         """The running and the suspended claims, the oldest first."""
-        self._lines: dict[tuple[object, ...], OrderedDict[Claim, None]] = {}
-        self._resuming: dict[Claim, None] = {}
+        self._lines: dict[tuple[object, ...], OrderedDict[ResourceClaim, None]] = {}
+        self._resuming: dict[ResourceClaim, None] = {}
         self._weights: dict[bytes, float] = {}
         self._numbers = count(1)
-        self._ended: list[Claim] = []
+        self._ended: list[ResourceClaim] = []
         self.lengths = deque[float](maxlen=_LENGTHS_KEPT)
         """The seconds from start to end of the latest commands."""
 
-    def add(self, claim: Claim, now: float) -> None:
+    def add(self, claim: ResourceClaim, now: float) -> None:
         """Let a new claim wait for its turn, or a suspended one for its cores."""
         if claim not in self.started:
             claim.number = claim.number or next(self._numbers)
@@ -114,7 +114,7 @@ class FairQueue:
             claim.owed_since = min(claim.owed_since, now)
             self._resuming[claim] = None
 
-    def suspend(self, claim: Claim) -> None:
+    def suspend(self, claim: ResourceClaim) -> None:
         """Take a claim's cores or its place in line, until it is added again."""
         claim.has_cores = False
         claim.due_at = inf
@@ -124,18 +124,18 @@ class FairQueue:
             if not line:
                 del self._lines[claim.line]
 
-    def remove(self, claim: Claim) -> None:
+    def remove(self, claim: ResourceClaim) -> None:
         self.suspend(claim)
         if claim in self.started:
             del self.started[claim]
             self._ended.append(claim)
 
-    def decide(self, now: float) -> list[Claim]:
+    def decide(self, now: float) -> list[ResourceClaim]:
         """Start and suspend claims. Returns those whose `has_cores` may have changed."""
         self.use.advance(self._weights, now)
         self.lengths += (now - claim.started_at for claim in self._ended if claim.may_suspend)
         self._ended.clear()
-        changes: list[Claim] = []
+        changes: list[ResourceClaim] = []
         self._weigh()
         while changed := self._start_next(now):
             changes += changed
@@ -144,7 +144,7 @@ class FairQueue:
 
     # --- reading ----------------------------------------------------------------------------------
 
-    def list_next(self) -> list[Claim]:
+    def list_next(self) -> list[ResourceClaim]:
         """The first waiting claim of each line."""
         return [*self._resuming, *(next(iter(line)) for line in self._lines.values())]
 
@@ -173,20 +173,20 @@ class FairQueue:
             wanted.append(Amounts(*(amount * len(line) for amount in needs)))
         return _deduct(self.count_free(), wanted)
 
-    def find_obstacle(self, claim: Claim, free: Amounts) -> Obstacle | None:
+    def find_obstacle(self, claim: ResourceClaim, free: Amounts) -> QueueObstacle | None:
         """Why a claim could not start in the `free` amounts, even if it were its turn."""
         lacking = self._count_lacking(claim)
         if lacking.gpus > max(0, free.gpus):
-            return Obstacle.GPUS
+            return QueueObstacle.GPUS
         if lacking.cores > max(0, free.cores):
-            return Obstacle.CORES
+            return QueueObstacle.CORES
         if lacking.memory_bytes > max(0, free.memory_bytes):
-            return Obstacle.MEMORY
+            return QueueObstacle.MEMORY
         if claim.borrows and claim not in self.started and not self._may_borrow(claim):
-            return Obstacle.LOAD
+            return QueueObstacle.LOAD
         return None
 
-    def is_in_the_way(self, suspended: Claim) -> bool:
+    def is_in_the_way(self, suspended: ResourceClaim) -> bool:
         """Whether another claim waits only for the memory or GPUs of suspended ones like this."""
         free = self.count_free()
         running = (claim.count_amounts(True) for claim in self.started if claim.has_cores)
@@ -196,12 +196,14 @@ class FairQueue:
             obstacle = self.find_obstacle(claim, free)
             if obstacle is None:
                 continue
-            may_be_cause = held.gpus > 0 if obstacle is Obstacle.GPUS else held.memory_bytes > 0
+            may_be_cause = (
+                held.gpus > 0 if obstacle is QueueObstacle.GPUS else held.memory_bytes > 0
+            )
             if may_be_cause and self.find_obstacle(claim, free_without) is None:
                 return True
         return False
 
-    def _count_lacking(self, claim: Claim) -> Amounts:
+    def _count_lacking(self, claim: ResourceClaim) -> Amounts:
         needs = claim.needs
         if claim in self.started:
             return Amounts(memory_bytes=0, cores=needs.cores, gpus=0)
@@ -209,7 +211,7 @@ class FairQueue:
             return needs._replace(memory_bytes=int(_MEMORY_ROOM * self.capacity.memory_bytes))
         return needs
 
-    def _may_borrow(self, claim: Claim) -> bool:
+    def _may_borrow(self, claim: ResourceClaim) -> bool:
         """Whether the measured load leaves room for it, or its buyer has less than its share."""
         running = [other for other in self.started if other.has_cores]
         if not any(other.borrows and other.buyer == claim.buyer for other in running):
@@ -244,21 +246,21 @@ class FairQueue:
         expected = self._weights.get(buyer, 0.0) * _LOOKAHEAD_SECONDS
         return self.use.by_buyer.get(buyer, 0.0) + expected
 
-    def _rank(self, now: float, claim: Claim) -> tuple[float, ...]:
+    def _rank(self, now: float, claim: ResourceClaim) -> tuple[float, ...]:
         overdue_since = claim.owed_since if now >= claim.owed_since + OVERDUE_SECONDS else inf
         within_buyer = claim.owed_since, claim.is_bulk, claim.number
         use = self._read_use(claim.buyer)
         return not claim.goes_first, overdue_since, -claim.bid, use, *within_buyer
 
-    def _start_next(self, now: float) -> list[Claim]:
+    def _start_next(self, now: float) -> list[ResourceClaim]:
         """Start one claim if possible. Returns it, and those that have made way for it."""
         if not (waiting := sorted(self.list_next(), key=partial(self._rank, now))):
             return []
         free = self.count_free()
-        blocked: list[Claim] = []
+        blocked: list[ResourceClaim] = []
         for claim in waiting:
             obstacle = self.find_obstacle(claim, free)
-            if obstacle is Obstacle.LOAD or not is_within(claim.needs, self.capacity):
+            if obstacle is QueueObstacle.LOAD or not is_within(claim.needs, self.capacity):
                 continue
             in_the_way = [] if obstacle is None else self._list_in_the_way(claim, free)
             claim.due_at = min(claim.due_at, now + GRACE_SECONDS) if in_the_way else inf
@@ -275,7 +277,7 @@ class FairQueue:
             return [*in_the_way, self._start(claim, blocked, now)]
         return []
 
-    def _list_in_the_way(self, claim: Claim, free: Amounts) -> list[Claim]:
+    def _list_in_the_way(self, claim: ResourceClaim, free: Amounts) -> list[ResourceClaim]:
         """The newest of a claim's passers whose cores would let it start; empty if none would."""
         if not claim.passers:
             return []
@@ -288,7 +290,7 @@ class FairQueue:
                     return in_the_way
         return []
 
-    def _may_pass(self, claim: Claim, blocked: list[Claim]) -> bool:
+    def _may_pass(self, claim: ResourceClaim, blocked: list[ResourceClaim]) -> bool:
         """Whether a claim leaves the blocked ones all that it could not give back to them."""
         for other in blocked:
             is_due = other.due_at < inf
@@ -303,8 +305,12 @@ class FairQueue:
         return True
 
     def _find_newcomer(
-        self, first: Claim, waiting: list[Claim], blocked: list[Claim], free: Amounts
-    ) -> Claim | None:
+        self,
+        first: ResourceClaim,
+        waiting: list[ResourceClaim],
+        blocked: list[ResourceClaim],
+        free: Amounts,
+    ) -> ResourceClaim | None:
         """A small claim of a buyer that runs nothing, which goes before the `first` one.
 
         Otherwise yesterday's heavy user would wait for the whole of another buyer's sweep.
@@ -320,7 +326,9 @@ class FairQueue:
                     return claim
         return None
 
-    def _start(self, claim: Claim, passed: list[Claim], now: float) -> Claim:
+    def _start(
+        self, claim: ResourceClaim, passed: list[ResourceClaim], now: float
+    ) -> ResourceClaim:
         for other in passed:
             other.owed_since = min(other.owed_since, now)
             other.passers.add(claim)
@@ -335,7 +343,7 @@ class FairQueue:
         claim.passers.clear()
         return claim
 
-    def _settle_bid(self, winner: Claim, now: float) -> None:
+    def _settle_bid(self, winner: ResourceClaim, now: float) -> None:
         rivals: dict[bytes, int] = {}
         for other in self.list_next():
             if other.bid < winner.bid:

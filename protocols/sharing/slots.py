@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from crdt.facts.resources import Amounts
-from protocols.sharing.queue import Claim, FairQueue, Obstacle
+from protocols.sharing.queue import FairQueue, QueueObstacle, ResourceClaim
 
 ONE_SLOT = Amounts(memory_bytes=0, cores=1, gpus=0)
 
@@ -19,14 +19,14 @@ class SlotQueue(FairQueue):
         super().__init__(Amounts(0, 0, 0), half_life_s=1.0)
         self._ticks = 0
 
-    def enter(self, claim: Claim) -> None:
+    def enter(self, claim: ResourceClaim) -> None:
         self.add(claim, self._ticks)
 
-    def leave(self, claim: Claim) -> None:
+    def leave(self, claim: ResourceClaim) -> None:
         self._ticks += claim.has_cores
         self.remove(claim)
 
-    def assign(self, slots: int) -> list[Claim]:
+    def assign(self, slots: int) -> list[ResourceClaim]:
         """Give out the free ones of so many slots. Returns the claims that have got one."""
         self.capacity = Amounts(memory_bytes=0, cores=slots, gpus=0)
         return self.decide(self._ticks)
@@ -38,14 +38,14 @@ class FittingSlotQueue(SlotQueue):
     No claim passes a waiting one, since small claims would then keep a large one out for ever.
     """
 
-    def __init__(self, fits: Callable[[Claim], bool]) -> None:
+    def __init__(self, fits: Callable[[ResourceClaim], bool]) -> None:
         super().__init__()
         self._fits = fits
 
-    def find_obstacle(self, claim: Claim, free: Amounts) -> Obstacle | None:
+    def find_obstacle(self, claim: ResourceClaim, free: Amounts) -> QueueObstacle | None:
         if obstacle := super().find_obstacle(claim, free):
             return obstacle
-        return None if self._fits(claim) else Obstacle.MEMORY
+        return None if self._fits(claim) else QueueObstacle.MEMORY
 
-    def _may_pass(self, claim: Claim, blocked: list[Claim]) -> bool:
+    def _may_pass(self, claim: ResourceClaim, blocked: list[ResourceClaim]) -> bool:
         return not blocked

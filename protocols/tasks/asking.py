@@ -13,7 +13,7 @@ from protocols.ledger.state import EconomyState
 from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.votes import count_room, get_place
 from protocols.tasks.votes.answers import InvalidAnswers, unpack
-from protocols.tasks.votes.fold import Vote, compute_weight, count_votes
+from protocols.tasks.votes.fold import WeightedVote, compute_weight, count_votes
 from protocols.tasks.votes.sealing import derive_salt, open_hidden
 
 MORE_MIN = 2
@@ -58,7 +58,9 @@ def _count_extra_voters(state: EconomyState, task: Task, agree: Callable[[bytes]
     return min(max(MORE_MIN, terms.seats // 2), count_room(state.books, task))
 
 
-def _decrypt_votes(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]) -> list[Vote]:
+def _decrypt_votes(
+    state: EconomyState, task: Task, agree: Callable[[bytes], bytes]
+) -> list[WeightedVote]:
     """Decrypt the committed votes. A vote that the buyer cannot decrypt is left out here, but still
     counts once its seller reveals it.
     """
@@ -74,7 +76,7 @@ def _decrypt_votes(state: EconomyState, task: Task, agree: Callable[[bytes], byt
             continue
         try:
             weight = compute_weight(state.reputation.score_ppm(party))
-            votes.append(Vote(party, weight, unpack(terms, answers)))
+            votes.append(WeightedVote(party, weight, unpack(terms, answers)))
         except InvalidAnswers:
             continue
     return votes

@@ -27,7 +27,7 @@ results. A spot-checked task takes one more, in which the seller delivers its re
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class CheckChoice:
     """One way of checking. `promise` says in words what it guarantees. `fees` are the expected
     check fees of all planned tasks, and `runs_ppm` is how often an input is run again; both assume
     that the seller is not a member. `obstacle` is the reason for which the choice would be refused,
@@ -44,7 +44,7 @@ class Choice:
 
 def list_choices(
     books: Books, capability: bytes, requester: bytes, terms: TaskTerms, budget: int, count: int
-) -> tuple[Choice, Choice]:
+) -> tuple[CheckChoice, CheckChoice]:
     """The choices "check all" and "spot checks", for `count` tasks with one input each."""
     parameters = books.parameters
     checkers = books.agreeing_min
@@ -54,7 +54,7 @@ def list_choices(
     checks = choose_checks(books, capability, requester, terms)
     promise = f"every result is right: {checkers} members agree on it"
     obstacle = "" if checks == "spot" else "too_few_verifiers"
-    check_all = Choice("all", promise, checkers * fees, checkers * PPM, STAGES, obstacle)
+    check_all = CheckChoice("all", promise, checkers * fees, checkers * PPM, STAGES, obstacle)
     eligible = select_able(books, list_eligible(books, capability, requester), capability, terms)
     if checks == "spot_by_workers":
         checkers = min(WORKERS_DRAWN, len(eligible) - 1)
@@ -75,12 +75,14 @@ def list_choices(
         )
     spot_fees = -(-checkers * fees // SAMPLE_ONE_IN)  # rounded up
     runs_ppm = checkers * PPM // SAMPLE_ONE_IN
-    return check_all, Choice(checks or "spot", promise, spot_fees, runs_ppm, STAGES + 1, obstacle)
+    return check_all, CheckChoice(
+        checks or "spot", promise, spot_fees, runs_ppm, STAGES + 1, obstacle
+    )
 
 
 def _list_within_tolerance(
     books: Books, capability: bytes, requester: bytes, terms: TaskTerms, fees: int
-) -> tuple[Choice, Choice]:
+) -> tuple[CheckChoice, CheckChoice]:
     """`list_choices` for tasks with a tolerance. `fees` is the pay of one checker that runs all the
     tasks again.
     """
@@ -88,14 +90,14 @@ def _list_within_tolerance(
     checkers = min(WORKERS_DRAWN, max(0, len(select_able(books, sellers, capability, terms)) - 1))
     obstacle = "" if has_comparers(books, capability, requester, terms) else "too_few_to_compare"
 
-    def describe(checks: str, inputs: str, one_in: int) -> Choice:
+    def describe(checks: str, inputs: str, one_in: int) -> CheckChoice:
         promise = (
             f"verifiers each run {inputs} again and compare within the tolerance; that finds wrong "
             "results but does not deter them, since nobody is fined"
         )
         total_fees = -(-checkers * fees // one_in)  # rounded up
         runs_ppm = checkers * PPM // one_in
-        return Choice(checks, promise, total_fees, runs_ppm, STAGES + 1, obstacle)
+        return CheckChoice(checks, promise, total_fees, runs_ppm, STAGES + 1, obstacle)
 
     check_all = describe("all_within_tolerance", "every input", 1)
     return check_all, describe(

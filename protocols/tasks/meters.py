@@ -19,9 +19,9 @@ from protocols.ledger.operations.operation import TaskSpec
 from protocols.ledger.state import EconomyState
 from protocols.ledger.task_terms import compute_time_price
 from protocols.tasks.quotes import (
+    QuotedSeller,
     RequestedTerms,
-    Seller,
-    Supply,
+    SellerSupply,
     add_check_fee,
     choose_budget,
     compute_ceiling,
@@ -38,7 +38,7 @@ token is shared out as if LATER_IN_LIMIT more tasks were to follow.
 """
 
 
-def add_default_run_time(state: EconomyState, supply: Supply, terms: TaskTerms) -> TaskTerms:
+def add_default_run_time(state: EconomyState, supply: SellerSupply, terms: TaskTerms) -> TaskTerms:
     """Give terms without an expected run time a default one, because only a task that states a run
     time can pay by time. The default is the longest time for which no seller's price by time
     exceeds its flat price.
@@ -52,15 +52,15 @@ def add_default_run_time(state: EconomyState, supply: Supply, terms: TaskTerms) 
 
 
 def add_meter(
-    state: EconomyState, supply: Supply, wanted: RequestedTerms, terms: TaskTerms
+    state: EconomyState, supply: SellerSupply, wanted: RequestedTerms, terms: TaskTerms
 ) -> TaskTerms:
     """Add the highest prices per second to the quoted `terms`, without a reserve yet. They are
     chosen like the budget and check fee. A budget or fee that the buyer named stays the only limit.
     """
     # Treat each price per second as a flat price, so that the same functions can choose the rates.
-    rates = Supply(
+    rates = SellerSupply(
         [
-            Seller(
+            QuotedSeller(
                 seller.key, seller.is_member, Cost(cost.second_price, margin_ppm=cost.margin_ppm)
             )
             for seller in supply.sellers

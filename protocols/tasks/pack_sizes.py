@@ -81,7 +81,7 @@ class MeasuredTask:
 
 
 @dataclass(frozen=True, slots=True)
-class PackSize:
+class ChosenPackSize:
     """The size chosen for the next task: its number of `items` (1 means no pack), and the reason
     `why`. `slots` is the number of tasks that all sellers together can hold at once. `is_measuring`
     is set while over a quarter of the earlier tasks have no run time yet.
@@ -95,7 +95,7 @@ class PackSize:
 
 def choose_pack_size(
     state: EconomyState, earlier: Sequence[MeasuredTask], inputs_left: int | None, credits: int
-) -> PackSize:
+) -> ChosenPackSize:
     """Size the job's next task. `earlier` are its earlier tasks, at least one. `inputs_left` are
     still to be submitted, if that is known. The job may reserve `credits`.
     """
@@ -104,9 +104,9 @@ def choose_pack_size(
     opened = last.opened
     terms = last.opened.terms
     if not state.committee.rules.packs:
-        return PackSize(1, 0, f"packs need version {SINCE.packs} of the rules")
+        return ChosenPackSize(1, 0, f"packs need version {SINCE.packs} of the rules")
     if not is_packable(terms) or terms.lease_ms or terms.grace_ms:
-        return PackSize(1, 0, "tasks with these options are not packed")
+        return ChosenPackSize(1, 0, "tasks with these options are not packed")
     eligible = list_eligible(books, opened.capability, opened.requester, terms.verification)
     sellers = select_able(books, eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
     sellers = [key for key in sellers if not books.agents[key].paused]
@@ -114,7 +114,7 @@ def choose_pack_size(
     if read_checking(terms).draws_workers:
         has_checkers = len(sellers) > 1
     if not sellers or (not WAYS[terms.verification].is_unchecked and not has_checkers):
-        return PackSize(1, 0, "too few agents run packs")
+        return ChosenPackSize(1, 0, "too few agents run packs")
     slots_by_seller = {
         key: min(books.agents[key].slots.get(opened.capability, 1), count_awards_max(books, key))
         for key in sellers
@@ -122,7 +122,7 @@ def choose_pack_size(
     slots = sum(slots_by_seller.values())
     timed = [task for task in earlier if task.run_us]
     if not timed:
-        return PackSize(1, slots, "no run time is known yet", is_measuring=True)
+        return ChosenPackSize(1, slots, "no run time is known yet", is_measuring=True)
     # The meter's reserve for long runs is left out, because it takes only spare credits.
     unmetered_terms = replace(terms, meter=UNSET)
     escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, unmetered_terms)
@@ -145,7 +145,7 @@ def choose_pack_size(
     items = bounds[tightest] if bounds[tightest] >= PACK_ITEMS_MIN else 1
     untimed_count = len(earlier) - len(timed)
     is_measuring = untimed_count > len(earlier) // 4
-    return PackSize(items, slots, f"limited by {tightest}", is_measuring)
+    return ChosenPackSize(items, slots, f"limited by {tightest}", is_measuring)
 
 
 def _list_bounds(

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Sequence
 
 from econode.formats.pack_format import ItemResult, encode_results, make_leaf
-from protocols.agents.findings import Output
+from protocols.agents.findings import HeldOutput
 from protocols.ledger.task_rules.packs import summarize_leaves
 
 
@@ -17,8 +17,8 @@ def list_leaves(items: Sequence[bytes], results: Sequence[ItemResult]) -> list[b
 
 def encode_pack_output(
     items: Sequence[bytes], results: Sequence[ItemResult]
-) -> tuple[bytes, Output]:
+) -> tuple[bytes, HeldOutput]:
     """The bytes of a pack's result, and their digest and root."""
     data = encode_results(results)
     root = summarize_leaves(list_leaves(items, results))
-    return data, Output(hashlib.sha256(data).digest(), len(data), root)
+    return data, HeldOutput(hashlib.sha256(data).digest(), len(data), root)

@@ -43,7 +43,7 @@ the buyer's credits if that is more. Otherwise a lone seller could ask for all o
 
 
 @dataclass(frozen=True, slots=True)
-class Seller:
+class QuotedSeller:
     """A seller that may take a task. `cost` is None if its price list is not known; `hint` is then
     the price in its public profile (its card), or 0. With `is_moving`, its owner's code prices each
     task, and `cost` is only its latest price.
@@ -57,12 +57,12 @@ class Seller:
 
 
 @dataclass(frozen=True, slots=True)
-class Supply:
+class SellerSupply:
     """The sellers of one capability, and the prices of its last awards. With `is_fuelled` the lease
     also sets the sandbox's instruction budget (fuel), so the node chooses no lease itself.
     """
 
-    sellers: Sequence[Seller]
+    sellers: Sequence[QuotedSeller]
     recent: Sequence[int] = ()
     is_fuelled: bool = False
 
@@ -82,24 +82,26 @@ class Supply:
     def has_time_prices(self) -> bool:
         return any(seller.cost and seller.cost.second_price for seller in self.sellers)
 
-    def with_flat_prices(self, input_bytes: int, terms: TaskTerms) -> Supply:
+    def with_flat_prices(self, input_bytes: int, terms: TaskTerms) -> SellerSupply:
         """A copy in which each seller has one flat price: its price for a whole task with these
         terms and inputs of this size.
         """
         run_us = terms.run_us or 0
         items = terms.items or 1
 
-        def flatten(seller: Seller) -> Seller:
+        def flatten(seller: QuotedSeller) -> QuotedSeller:
             if (cost := seller.cost) and run_us and cost.second_price:
                 cost = flatten_cost(cost, input_bytes, run_us, items)
             elif cost:
                 cost = Cost(items * compute_ask(cost, input_bytes, terms.lease_ms))
-            return Seller(seller.key, seller.is_member, cost, items * seller.hint, seller.is_moving)
+            return QuotedSeller(
+                seller.key, seller.is_member, cost, items * seller.hint, seller.is_moving
+            )
 
         if not run_us and items == 1:
             return self
         recent = [items * price for price in self.recent]
-        return Supply(list(map(flatten, self.sellers)), recent, self.is_fuelled)
+        return SellerSupply(list(map(flatten, self.sellers)), recent, self.is_fuelled)
 
     def is_priced(self) -> bool:
         """Whether all sellers' prices are known, and at least one of the sellers is a member. A
@@ -129,7 +131,7 @@ class RequestedTerms:
 
 
 @dataclass(frozen=True, slots=True)
-class Quote:
+class TaskQuote:
     """The complete terms of a task. `asks`: the known asks for it, ascending."""
 
     budget: int
@@ -150,7 +152,7 @@ class TooExpensive(EconodeError):
         self.ceiling = ceiling
 
 
-def make_quote(state: EconomyState, supply: Supply, wanted: RequestedTerms) -> Quote:
+def make_quote(state: EconomyState, supply: SellerSupply, wanted: RequestedTerms) -> TaskQuote:
     """Choose the terms that the buyer left open."""
     parameters = state.parameters
     rules_version = state.committee.semantics
@@ -165,12 +167,12 @@ def make_quote(state: EconomyState, supply: Supply, wanted: RequestedTerms) -> Q
     terms = add_check_fee(state, supply, wanted.input_bytes, terms, state.committee.f)
     if not supply.is_fuelled:
         terms = leases.choose_terms(parameters, rules_version, terms, duration_ms)
-    return Quote(budget, duration_ms, terms, tuple(asks))
+    return TaskQuote(budget, duration_ms, terms, tuple(asks))
 
 
 def make_affordable_quote(
-    state: EconomyState, payer: bytes | None, supply: Supply, wanted: RequestedTerms
-) -> Quote:
+    state: EconomyState, payer: bytes | None, supply: SellerSupply, wanted: RequestedTerms
+) -> TaskQuote:
     """Like `make_quote`, but lowers a budget that is so high that the task would fail.
 
     That happens if `payer` has too few credits for the escrow. Before version 5 of the rules it
@@ -182,7 +184,7 @@ def make_affordable_quote(
         # The margin for a price that moves must not by itself need the buyer's approval.
         ceiling = CEILING_MIN if payer is None else compute_ceiling(state, payer, None)
         budget = min(quote.budget, max(ceiling, quote.asks[0]))
-        quote = Quote(budget, quote.duration_ms, quote.terms, quote.asks)
+        quote = TaskQuote(budget, quote.duration_ms, quote.terms, quote.asks)
     parameters = state.parameters
     owned = U63_MAX if payer is None else _count_owned(state, payer, "escrow")
     deposits = compute_share(quote.budget, parameters.deposit_ppm) * parameters.awards_active_max
@@ -204,21 +206,21 @@ def make_affordable_quote(
     budget = min(quote.budget, enough, fit_budget(state, quote.terms, owned))
     if budget < quote.asks[0] * sellers_paid:
         return quote
-    return Quote(budget, quote.duration_ms, quote.terms, quote.asks)
+    return TaskQuote(budget, quote.duration_ms, quote.terms, quote.asks)
 
 
-def multiply_quote(quote: Quote, items: int) -> Quote:
+def multiply_quote(quote: TaskQuote, items: int) -> TaskQuote:
     """The terms of a pack of `items` inputs, each with the terms of `quote`."""
     fee = quote.terms.check_fee
     fee = UNSET if fee is UNSET else min(fee * items, U63_MAX)
     terms = replace(quote.terms, items=items, check_fee=fee)
     asks = tuple(ask * items for ask in quote.asks)
-    return Quote(min(quote.budget * items, U63_MAX), quote.duration_ms, terms, asks)
+    return TaskQuote(min(quote.budget * items, U63_MAX), quote.duration_ms, terms, asks)
 
 
 def quote_pack(
-    state: EconomyState, supply: Supply, wanted: RequestedTerms, quote: Quote, items: int
-) -> Quote:
+    state: EconomyState, supply: SellerSupply, wanted: RequestedTerms, quote: TaskQuote, items: int
+) -> TaskQuote:
     """Like `multiply_quote`, but a price by time is rounded up once for the whole pack, instead of
     once for each item.
     """
@@ -238,10 +240,10 @@ def quote_pack(
         if wanted.budget
         else min(multiplied.budget, choose_budget(supply, size, terms))
     )
-    return Quote(budget, multiplied.duration_ms, terms, tuple(supply.list_asks(size)))
+    return TaskQuote(budget, multiplied.duration_ms, terms, tuple(supply.list_asks(size)))
 
 
-def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:
+def choose_mechanism(state: EconomyState, supply: SellerSupply) -> Mechanism:
     """Choose a second-price auction, unless the rules would then pay a lone seller the whole
     budget. In that case choose a first-price auction.
     """
@@ -262,7 +264,7 @@ def choose_duration_ms(state: EconomyState, terms: TaskTerms) -> int:
     return min(max(usual_ms, 2 * run_ms), DURATION_MS_MAX)
 
 
-def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
+def choose_budget(supply: SellerSupply, input_bytes: int, terms: TaskTerms) -> int:
     """The default budget: 1.5 times the second lowest ask, or a lone seller's ask. Where a
     price moves, it is twice that ask, or up to MOVING_FACTOR_MAX times if that reaches UNKNOWN_ASK
     or the recent awards' median.
@@ -314,7 +316,7 @@ def _cap_budget_by_minimum_bond(state: EconomyState, asks: Sequence[int], budget
 
 
 def add_check_fee(
-    state: EconomyState, supply: Supply, input_bytes: int, terms: TaskTerms, spares: int = 0
+    state: EconomyState, supply: SellerSupply, input_bytes: int, terms: TaskTerms, spares: int = 0
 ) -> TaskTerms:
     """`terms` with a check fee that enough checkers or judges accept, if the rules have such fees.
     It also covers `spares` more members, who stand in for absent ones, unless they ask far more.
@@ -329,7 +331,7 @@ def add_check_fee(
     checkers = [seller for seller in supply.sellers if seller.is_member or not only_members]
     asks = supply.list_asks(input_bytes, terms.lease_ms, only_members=only_members)
     fee = _choose_acceptable_price(
-        Supply(checkers, supply.recent), asks, needed, input_bytes, terms
+        SellerSupply(checkers, supply.recent), asks, needed, input_bytes, terms
     )
     substitute_fees = (
         [_add_tenth(ask) for ask in asks[needed : needed + spares]] if only_members else []
@@ -346,7 +348,9 @@ def compute_ceiling(state: EconomyState, buyer: bytes, budget: int | None) -> in
     return max(CEILING_MIN, owned // CEILING_SHARE, _add_tenth(budget or 0))
 
 
-def check_ceiling(state: EconomyState, buyer: bytes, wanted: RequestedTerms, quote: Quote) -> None:
+def check_ceiling(
+    state: EconomyState, buyer: bytes, wanted: RequestedTerms, quote: TaskQuote
+) -> None:
     """Raises TooExpensive if the node chose a budget or fee that needs the buyer's approval."""
     ceiling = compute_ceiling(state, buyer, wanted.budget)
     chosen = [] if wanted.budget else [quote.budget // count_paid_sellers(quote.terms)]
@@ -381,7 +385,7 @@ def _count_owned(state: EconomyState, key: bytes, bucket: Literal["escrow", "loc
 
 
 def _choose_acceptable_price(
-    supply: Supply, asks: Sequence[int], needed: int, input_bytes: int, terms: TaskTerms
+    supply: SellerSupply, asks: Sequence[int], needed: int, input_bytes: int, terms: TaskTerms
 ) -> int:
     """A price that `needed` sellers accept: 10 % above the `needed`th lowest ask, or above the
     median ask if that is higher. It is guessed if too few asks are known.
@@ -392,7 +396,9 @@ def _choose_acceptable_price(
     return _add_tenth(max(asks[needed - 1], asks[len(asks) // 2]))
 
 
-def _guess_ask(supply: Supply, asks: Sequence[int], input_bytes: int, terms: TaskTerms) -> int:
+def _guess_ask(
+    supply: SellerSupply, asks: Sequence[int], input_bytes: int, terms: TaskTerms
+) -> int:
     """A generous guess at the ask of a seller that publishes no price list. By default such sellers
     charge one credit for each KiB of input.
     """

@@ -30,8 +30,8 @@ from protocols.ledger.task_terms import (
     compute_check_fee,
     compute_escrow,
 )
-from protocols.tasks.check_choices import STAGES, Choice, list_choices
-from protocols.tasks.quotes import Quote
+from protocols.tasks.check_choices import STAGES, CheckChoice, list_choices
+from protocols.tasks.quotes import TaskQuote
 from protocols.tasks.votes.answers import find_fault
 
 VOTE_STAGES = 3
@@ -41,7 +41,7 @@ _CHECKS_LINE = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Demand:
+class TaskDemand:
     """`count` tasks of one capability with the usual terms; `budget` credits each, `duration_ms`
     from opening to deadline, results checked by `verification`."""
 
@@ -59,7 +59,7 @@ class Demand:
 
 
 @dataclass(frozen=True, slots=True)
-class TaskPlan:
+class TaskEstimate:
     """The estimate for a set of tasks; `docs/extras/market.md` explains it. Amounts are credits.
 
     `bidders` are the sellers that may be invited. `verifiers` checkers or judges are drawn for each
@@ -105,21 +105,21 @@ class TaskPlan:
     verifiers_min: int | None = None
     verifiers_max: int | None = None
     checks: str = "all"
-    choices: tuple[Choice, ...] = ()
+    choices: tuple[CheckChoice, ...] = ()
 
 
-def make_demand(capability: bytes, count: int, quote: Quote) -> Demand:
+def make_demand(capability: bytes, count: int, quote: TaskQuote) -> TaskDemand:
     terms = quote.terms
     fields = (quote.budget, quote.duration_ms, terms.verification, terms.votes or None)
-    return Demand(capability, count, *fields, terms, quote.asks)
+    return TaskDemand(capability, count, *fields, terms, quote.asks)
 
 
 def plan_tasks(
     state: EconomyState,
     requester: bytes,
-    demand: Demand,
+    demand: TaskDemand,
     recent_prices: Sequence[int] = (),
-) -> TaskPlan:
+) -> TaskEstimate:
     """Estimate the outcome of opening the tasks in `demand`. `recent_prices` are those of the last
     awards, and are used if no asks are known.
     """
@@ -155,8 +155,8 @@ def plan_tasks(
 
 
 def _plan_auctions(
-    state: EconomyState, requester: bytes, demand: Demand, recent_prices: Sequence[int]
-) -> TaskPlan:
+    state: EconomyState, requester: bytes, demand: TaskDemand, recent_prices: Sequence[int]
+) -> TaskEstimate:
     market = state.get_market(demand.capability)
     parameters = state.parameters
     committee = state.committee
@@ -187,7 +187,7 @@ def _plan_auctions(
     else:
         deposit = compute_share(demand.budget, parameters.deposit_ppm)
     slots = sum(count_awards_max(state.books, key) for key in bidders)
-    return TaskPlan(
+    return TaskEstimate(
         kind=terms.mechanism,
         direction="reverse",
         why=_explain(terms, invited, verifiers, needed, market),
@@ -224,8 +224,8 @@ def _count_batch_messages(n: int) -> int:
 
 
 def _plan_votes(
-    state: EconomyState, requester: bytes, demand: Demand, votes: VoteTerms
-) -> TaskPlan:
+    state: EconomyState, requester: bytes, demand: TaskDemand, votes: VoteTerms
+) -> TaskEstimate:
     """The plan for voted tasks. They have no auction: voters are drawn, and paid by the terms."""
     parameters = state.parameters
     n = state.committee.n
@@ -252,7 +252,7 @@ def _plan_votes(
         explanation.append(
             f"while the answers are unsure more are asked, {votes.seats_max} in all at most"
         )
-    return TaskPlan(
+    return TaskEstimate(
         kind="draw",
         direction="reverse",
         why=tuple(explanation),
@@ -317,7 +317,7 @@ def estimate_award_price(asks: Sequence[int], terms: TaskTerms, budget: int) -> 
 
 
 def _estimate_price(
-    demand: Demand, terms: TaskTerms, recent: Sequence[int], *, is_drawn: bool
+    demand: TaskDemand, terms: TaskTerms, recent: Sequence[int], *, is_drawn: bool
 ) -> tuple[int | None, str]:
     bids = [ask for ask in demand.asks if ask <= demand.budget]
     # Five bidders are drawn. With equal bonds, expect one from each fifth of the sorted asks.
@@ -365,7 +365,7 @@ def _explain(
 def _list_obstacles(
     state: EconomyState,
     requester: bytes,
-    demand: Demand,
+    demand: TaskDemand,
     escrow: int,
     eligible: int,
     needed: int,

@@ -6,8 +6,8 @@ import pytest
 import trio
 
 from node.agents.agent import Agent
-from node.agents.capabilities import Offers
-from node.agents.work.executor import Executor, Limits
+from node.agents.capabilities import SoldCapabilities
+from node.agents.work.executor import CallLimits, CapabilityExecutor
 from node.home.config import Config
 from protocols.ledger.operations.operation import Offer, Transfer
 from tests.ledger.rules.town import Town
@@ -16,7 +16,7 @@ from tests.ledger.rules.world import digest
 
 def make_agent(town, submitted, tmp_path):
     me = town.keys["m1"]
-    executor = Executor([], Limits(), 1, tmp_path)
+    executor = CapabilityExecutor([], CallLimits(), 1, tmp_path)
     key = SimpleNamespace(public=me, seed=digest("m1"))
     blobs = SimpleNamespace(store=None)
     node = SimpleNamespace(key=key, config=Config(), executor=executor, blobs=blobs)
@@ -25,7 +25,7 @@ def make_agent(town, submitted, tmp_path):
         get_pending=lambda: [SimpleNamespace(body=body) for body in submitted],
     )
     place = SimpleNamespace(node=node, chain=town, committee=town.committee, account=account)
-    offers = Offers(node.config, executor, me, lambda: [town.state])
+    offers = SoldCapabilities(node.config, executor, me, lambda: [town.state])
     offers.close()
     return Agent(place, offers, lambda *_: None)
 

@@ -7,8 +7,8 @@ import trio
 
 from crdt import facts
 from node.agents import departure
-from node.agents.runs import Runs
-from protocols.agents.findings import Failure, Rejection
+from node.agents.runs import ActiveRuns
+from protocols.agents.findings import InputRejection, RunFailure
 from protocols.ledger.operations.operation import Offer
 from tests.ledger.rules.spot_town import SpotTown
 from tests.ledger.rules.town import Town
@@ -109,16 +109,18 @@ async def test_a_run_that_is_not_sealed_holds_up_no_stop(autojump_clock):
 
 async def test_a_restarted_node_waits_for_the_program_that_repeats_a_sealed_run(autojump_clock):
     town = Town()
-    town.finds = dict.fromkeys(town.members, Rejection("exit 2"))
+    town.finds = dict.fromkeys(town.members, InputRejection("exit 2"))
     town.submit()
     town.until(facts.WorkClosed)
     (duty,) = town.state.duties(town.of(facts.Awarded)[0].winner)
     lent_s, kept = trio.current_time() + 1, []
 
     async def attempt(_):
-        return Rejection("exit 2") if trio.current_time() >= lent_s else Failure("refused"), False
+        return InputRejection("exit 2") if trio.current_time() >= lent_s else RunFailure(
+            "refused"
+        ), False
 
-    runs = Runs(SimpleNamespace(chain=town), lambda *_: None, lambda: None, 1)
+    runs = ActiveRuns(SimpleNamespace(chain=town), lambda *_: None, lambda: None, 1)
     async with trio.open_nursery() as nursery:
         runs.start(nursery, duty, attempt, lambda _, outcome: kept.append(outcome))
-    assert (duty.kind, kept) == ("reveal_work", [Rejection("exit 2")])
+    assert (duty.kind, kept) == ("reveal_work", [InputRejection("exit 2")])

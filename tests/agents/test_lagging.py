@@ -8,8 +8,8 @@ import trio.testing
 
 from crdt import facts
 from node.agents.agent import Agent
-from node.agents.capabilities import Offers
-from node.agents.work.executor import Executor, Limits
+from node.agents.capabilities import SoldCapabilities
+from node.agents.work.executor import CallLimits, CapabilityExecutor
 from node.home.config import Config
 from protocols.ledger.operations.operation import RevealBids
 from tests.ledger.rules.town import Town
@@ -25,7 +25,7 @@ async def test_a_bid_is_revealed_unless_the_state_is_old(tmp_path, nursery, lag_
     node = SimpleNamespace(
         key=SimpleNamespace(public=key, seed=b""),
         config=Config(),
-        executor=Executor([], Limits(), 1, tmp_path),
+        executor=CapabilityExecutor([], CallLimits(), 1, tmp_path),
         blobs=SimpleNamespace(store=None),
     )
     core = SimpleNamespace(pool=SimpleNamespace(requests=list))
@@ -37,7 +37,7 @@ async def test_a_bid_is_revealed_unless_the_state_is_old(tmp_path, nursery, lag_
         seat=SimpleNamespace(core=core, catch_up=SimpleNamespace(is_behind=lambda: True)),
         account=SimpleNamespace(get_pending=list, try_submit=lambda x: sent.append(x) or True),
     )
-    agent = Agent(place, Offers(node.config, node.executor, key, list), lambda *_: None)
+    agent = Agent(place, SoldCapabilities(node.config, node.executor, key, list), lambda *_: None)
     agent._planner = town.planners["m1"]
     assert len(agent._planner.plan_operations(town.state, {})) == 2
     nursery.start_soon(agent.run)

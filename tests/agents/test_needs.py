@@ -15,12 +15,12 @@ from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
 from econode.machine import machine_size
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers, list_capabilities
+from node.agents.capabilities import SoldCapabilities, list_capabilities
 from node.agents.trials import Trials
 from node.agents.work import admission
-from node.agents.work.admission import Admission, read_resources
+from node.agents.work.admission import RunAdmission, read_resources
 from node.agents.work.context import NO_TASK, RunContext
-from node.agents.work.executor import Completed, Executor, Limits, Reason
+from node.agents.work.executor import CallLimits, CapabilityExecutor, Completed, FailureReason
 from node.home import config
 from node.home.capability import pair_judges
 from node.home.config_checks import check_config
@@ -28,7 +28,7 @@ from node.machine import gpus
 from node.problem import Problem
 from node.schemas.needs import read_avoided, read_needs, split_needs
 from protocols.agents.plan_offer import are_offer_details_current, make_offer
-from protocols.agents.workload import Load, adjust_for_needs, assess
+from protocols.agents.workload import CapabilityLoad, adjust_for_needs, assess
 from tests.agents.test_workload import make_duty
 from tests.ledger.rules.town import Town
 from tests.ledger.rules.world import CAPABILITY
@@ -83,8 +83,8 @@ def test_memory_is_detected_unless_the_owner_states_it(monkeypatch, stated, limi
     monkeypatch.setattr(machine_size, "_read_physical_bytes", lambda: 16_700_000_000)
     monkeypatch.setattr(machine_size, "_list_groups", lambda _: [])
     monkeypatch.setattr(admission, "count_cores", lambda: 6)
-    agent = config.Agent(memory_bytes=stated, gpus=2, labels=("eu",))
-    settings = config.Config(agent=agent, limits=config.Limits(memory_bytes=limit))
+    agent = config.AgentConfig(memory_bytes=stated, gpus=2, labels=("eu",))
+    settings = config.Config(agent=agent, limits=config.LimitsConfig(memory_bytes=limit))
     assert read_resources(settings) == Resources(one, whole, 6, 2, ("eu",))
 
 
@@ -102,7 +102,7 @@ def test_gpus_are_the_nvidia_devices_that_the_node_may_see(monkeypatch, tmp_path
 
 
 async def test_runs_never_exceed_the_machine_and_a_large_one_is_not_overtaken(nursery):
-    gate, running, scopes = Admission(Resources(8, 8, 4)), set(), {}
+    gate, running, scopes = RunAdmission(Resources(8, 8, 4)), set(), {}
 
     async def run(name, needs):
         with trio.CancelScope() as scopes[name]:
@@ -129,10 +129,10 @@ async def test_runs_never_exceed_the_machine_and_a_large_one_is_not_overtaken(nu
 
 
 async def start_offers(nursery, folder, *items, **agent):
-    settings = config.Config(capability=items, agent=config.Agent(**agent))
+    settings = config.Config(capability=items, agent=config.AgentConfig(**agent))
     specs = [spec for pair in pair_judges(settings, list_capabilities) for spec in pair if spec]
-    executor = Executor(specs, Limits(), 2, folder / "scratch", folder)
-    offers = Offers(settings, executor, ME, list)
+    executor = CapabilityExecutor(specs, CallLimits(), 2, folder / "scratch", folder)
+    offers = SoldCapabilities(settings, executor, ME, list)
     await nursery.start(executor.run)
     return executor, offers, [spec.id for spec in specs]
 
@@ -142,22 +142,22 @@ async def test_a_run_sees_only_its_own_gpus(nursery, tmp_path):
         "import os\ndef run(_): return os.environ.get('CUDA_VISIBLE_DEVICES', 'unset').encode()\n"
     )
     shown = (sys.executable, "-c", "import os; print(os.environ['CUDA_VISIBLE_DEVICES'], end='')")
-    function = config.Capability(name="f", kind="python", target="seen:run")
-    command = config.Capability(name="c", kind="command", target=shown)
+    function = config.CapabilityConfig(name="f", kind="python", target="seen:run")
+    command = config.CapabilityConfig(name="c", kind="command", target=shown)
     executor, _, ids = await start_offers(nursery, tmp_path, function, command, gpus=3)
-    executor.admission = Admission(Resources(gpus=3), gpus=["5", "6", "7"])
+    executor.admission = RunAdmission(Resources(gpus=3), gpus=["5", "6", "7"])
     two = RunContext(FRIEND, TaskTerms(needs=Needs(gpus=2)))
     async with executor.admission.hold(Needs(gpus=1)):
         for id_ in ids:
             assert await executor.execute(id_, b"", context=two) == Completed(b"6,7")
     assert await executor.execute(ids[0], b"") == Completed(b"unset")
     four = RunContext(FRIEND, TaskTerms(needs=Needs(gpus=4)))
-    assert (await executor.execute(ids[0], b"", context=four)).reason == Reason.REFUSED
+    assert (await executor.execute(ids[0], b"", context=four)).reason == FailureReason.REFUSED
 
 
 def make_guarded(**more):
     buyers = (compute_peer_id(FRIEND),)
-    return config.Capability(name="c", kind="command", target=("cat",), buyers=buyers, **more)
+    return config.CapabilityConfig(name="c", kind="command", target=("cat",), buyers=buyers, **more)
 
 
 @pytest.mark.parametrize("enabled", [True, False])
@@ -171,7 +171,7 @@ async def test_the_executor_runs_nothing_for_other_buyers(nursery, tmp_path, ena
         for context in (RunContext(STRANGER), NO_TASK):
             one = await executor.execute(id_, b"x", context=context)
             several = await executor.execute_items(id_, [b"x"], context=context)
-            assert (one.reason, several.reason) == (Reason.REFUSED, Reason.REFUSED)
+            assert (one.reason, several.reason) == (FailureReason.REFUSED, FailureReason.REFUSED)
 
 
 async def test_a_trial_repeats_only_own_tasks_of_served_buyers(nursery, tmp_path):
@@ -190,7 +190,7 @@ async def test_a_trial_repeats_only_own_tasks_of_served_buyers(nursery, tmp_path
 
 def test_invalid_buyers_are_refused_when_the_config_is_read():
     def check(*lists):
-        make = partial(config.Capability, kind="command", target=("cat",))
+        make = partial(config.CapabilityConfig, kind="command", target=("cat",))
         items = tuple(make(name=f"c{n}", buyers=each) for n, each in enumerate(lists))
         check_config(config.Config(capability=items), str)
 
@@ -226,7 +226,9 @@ def test_resources_and_buyers_are_offered_from_version_5_on_and_again_when_they_
 
 @pytest.mark.parametrize(("left", "fit"), [(8, "fits"), (2, "busy")])
 def test_an_agent_whose_memory_is_taken_is_busy_although_workers_are_free(left, fit):
-    load = Load(8, (60_000,), held=1, backlog_ms=60_000, whole=(12, 8, 0), left=(left, 8, 0))
+    load = CapabilityLoad(
+        8, (60_000,), held=1, backlog_ms=60_000, whole=(12, 8, 0), left=(left, 8, 0)
+    )
     duty = make_duty(5)[1]
     assert (assess(adjust_for_needs(load, Needs(8)), duty, 0), assess(load, duty, 0)) == (
         fit,

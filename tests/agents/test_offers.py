@@ -6,17 +6,17 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from node.agents.capabilities import LATE_SECONDS_MAX, LEASE_SECONDS, LOOK_SECONDS, Offers
-from node.agents.work.executor import Executor, Limits
-from node.home.config import Capability, Config
+from node.agents.capabilities import LATE_SECONDS_MAX, LEASE_SECONDS, LOOK_SECONDS, SoldCapabilities
+from node.agents.work.executor import CallLimits, CapabilityExecutor
+from node.home.config import CapabilityConfig, Config
 
 ME = b"m" * 32
-OWN = Capability(name="own", kind="command", target=("cat",))
+OWN = CapabilityConfig(name="own", kind="command", target=("cat",))
 
 
 def make_item(port=1, **other):
     url = f"http://node:secret@127.0.0.1:{port}/"
-    return Capability(name="lent", kind="http", target=url, price_base=7, **other)
+    return CapabilityConfig(name="lent", kind="http", target=url, price_base=7, **other)
 
 
 @pytest.fixture
@@ -39,9 +39,9 @@ def tasks():
 
 @pytest.fixture
 async def offers(tmp_path, tasks, nursery):
-    executor = Executor([], Limits(), 1, tmp_path)
+    executor = CapabilityExecutor([], CallLimits(), 1, tmp_path)
     state = SimpleNamespace(books=SimpleNamespace(tasks=tasks))
-    offers = Offers(Config(), executor, ME, lambda: [state])
+    offers = SoldCapabilities(Config(), executor, ME, lambda: [state])
     nursery.start_soon(offers.run)
     return offers
 
@@ -184,8 +184,8 @@ async def test_a_judge_comes_and_goes_with_what_it_judges(offers):
 
 
 async def test_the_capabilities_of_the_config_stay(tmp_path):
-    executor = Executor([], Limits(), 1, tmp_path)
+    executor = CapabilityExecutor([], CallLimits(), 1, tmp_path)
     config = Config(capability=(OWN,))
-    offers = Offers(config, executor, ME, list)
+    offers = SoldCapabilities(config, executor, ME, list)
     assert offers.list_away() == set(offers.costs)  # this executor does not know it
     assert len(offers.costs) == len(offers.judges) == 1

@@ -9,17 +9,17 @@ import trio.testing
 
 from crdt import facts
 from node.agents.agent import Agent
-from node.agents.capabilities import Offers
-from node.agents.work.executor import Executor, Failed, Limits, Reason
+from node.agents.capabilities import SoldCapabilities
+from node.agents.work.executor import CallLimits, CapabilityExecutor, FailedRun, FailureReason
 from node.home.config import Config
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from protocols.agents.findings import Output, Rejection
+from protocols.agents.findings import HeldOutput, InputRejection
 from tests.ledger.rules.town import Town
 
-RIGHT = Output(hashlib.sha256(b"right").digest(), 5)
-REJECTED = Failed(Reason.CRASHED, "bad input", rejection="exit 2")
-ABSENT = Failed(Reason.REFUSED, "its program is not back")
+RIGHT = HeldOutput(hashlib.sha256(b"right").digest(), 5)
+REJECTED = FailedRun(FailureReason.CRASHED, "bad input", rejection="exit 2")
+ABSENT = FailedRun(FailureReason.REFUSED, "its program is not back")
 
 
 class Winner:
@@ -41,12 +41,14 @@ class Winner:
         node = SimpleNamespace(
             key=SimpleNamespace(public=key, seed=b""),
             config=Config(),
-            executor=Executor([], Limits(), 1, self.folder),
+            executor=CapabilityExecutor([], CallLimits(), 1, self.folder),
             blobs=SimpleNamespace(store=store, fetch=self._fetch),
             seals=SimpleNamespace(open_given=lambda _, blob: (None, blob)),
         )
         place = SimpleNamespace(node=node, chain=town, committee=town.committee)
-        agent = Agent(place, Offers(node.config, node.executor, key, list), lambda *_: None)
+        agent = Agent(
+            place, SoldCapabilities(node.config, node.executor, key, list), lambda *_: None
+        )
         agent._planner, agent._run_input = town.planners[self.name], self._run
         return agent
 
@@ -57,9 +59,9 @@ class Winner:
         self.runs += 1
         if self.gives is None:
             await trio.sleep_forever()
-        if isinstance(self.gives, Failed):
+        if isinstance(self.gives, FailedRun):
             return self.gives
-        return self.gives, Output(hashlib.sha256(self.gives).digest(), len(self.gives))
+        return self.gives, HeldOutput(hashlib.sha256(self.gives).digest(), len(self.gives))
 
     async def look(self, agent):
         """Let the agent do all that it begins now."""
@@ -87,7 +89,9 @@ def town_clock(monkeypatch):
     monkeypatch.setattr("node.agents.work.patience.read_clock_ms", lambda: 0)
 
 
-@pytest.mark.parametrize(("gives", "agreed"), [(b"right", RIGHT), (REJECTED, Rejection("exit 2"))])
+@pytest.mark.parametrize(
+    ("gives", "agreed"), [(b"right", RIGHT), (REJECTED, InputRejection("exit 2"))]
+)
 async def test_a_sealed_result_or_rejection_is_opened_without_another_run(tmp_path, gives, agreed):
     winner = Winner(tmp_path, agreed)
     winner.gives, first = gives, winner.start()

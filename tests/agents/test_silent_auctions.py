@@ -6,8 +6,8 @@ import pytest
 import trio
 
 from node.agents.agent import Agent
-from node.agents.capabilities import Offers
-from node.agents.work.executor import Executor, Limits
+from node.agents.capabilities import SoldCapabilities
+from node.agents.work.executor import CallLimits, CapabilityExecutor
 from node.home.config import Config
 from protocols.ledger.operations.operation import Inventory
 from tests.ledger.rules.town import Town
@@ -19,7 +19,7 @@ def start_member(town, nursery, tmp_path):
     node = SimpleNamespace(
         key=SimpleNamespace(public=key, seed=b""),
         config=Config(),
-        executor=Executor([], Limits(), 1, tmp_path),
+        executor=CapabilityExecutor([], CallLimits(), 1, tmp_path),
         blobs=SimpleNamespace(store=None),
     )
     core = SimpleNamespace(pool=SimpleNamespace(requests=list))
@@ -30,7 +30,9 @@ def start_member(town, nursery, tmp_path):
         seat=SimpleNamespace(core=core, catch_up=SimpleNamespace(is_behind=lambda: False)),
         account=Account(sent),
     )
-    nursery.start_soon(Agent(place, Offers(node.config, node.executor, key, list), print).run)
+    nursery.start_soon(
+        Agent(place, SoldCapabilities(node.config, node.executor, key, list), print).run
+    )
     return sent
 
 

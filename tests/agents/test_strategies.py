@@ -16,7 +16,7 @@ from protocols.agents.strategies import (
     truthful,
     underbid,
 )
-from protocols.extras.wants import Want, find_want
+from protocols.extras.wants import StandingOrder, find_want
 
 SEALED = ("first_price", "vickrey", "multi_unit", "combinatorial", "call")
 
@@ -108,7 +108,7 @@ def terms(kind, *names, direction="forward"):
 
 
 def want(*lots, direction="forward", units_max=2, name="w"):
-    return Want(name, direction, lots, 50, units_max, truthful)
+    return StandingOrder(name, direction, lots, 50, units_max, truthful)
 
 
 def test_a_pattern_matches_each_lot():

@@ -3,8 +3,8 @@
 import pytest
 
 from protocols.agents.strategies import cost_plus, truthful
-from protocols.extras.plan_auctions import Trader
-from protocols.extras.wants import Want
+from protocols.extras.plan_auctions import AuctionTrader
+from protocols.extras.wants import StandingOrder
 from protocols.ledger.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
@@ -19,9 +19,9 @@ LEFT = {"w": 5}
 
 
 def make_trader(world, name, amount=80, direction="forward", *, passes=False, strategy=truthful):
-    want = Want("w", direction, ("a*",), amount, 5, strategy)
+    want = StandingOrder("w", direction, ("a*",), amount, 5, strategy)
     wants = (want,) if amount else ()
-    return Trader(world.committee, world.keys[name], digest(name), wants, passes)
+    return AuctionTrader(world.committee, world.keys[name], digest(name), wants, passes)
 
 
 def start(kind, direction="forward", **terms):

@@ -7,13 +7,13 @@ import pytest
 import trio
 
 from crdt.facts import Awarded, BidRevealed, BidsClosed, TaskTerms
-from node.agents.runs import Runs
+from node.agents.runs import ActiveRuns
 from node.agents.work.pace import RunTracker
 from node.agents.work.patience import repeat
-from protocols.agents.findings import Failure, Output
+from protocols.agents.findings import HeldOutput, RunFailure
 from protocols.agents.plan_offer import make_offer
 from protocols.agents.strategies import Cost, view_duty
-from protocols.agents.workload import Load, assess
+from protocols.agents.workload import CapabilityLoad, assess
 from protocols.genesis import Parameters
 from protocols.tasks.leases import choose_terms
 from tests.ledger.rules.town import Town
@@ -33,10 +33,10 @@ def make_duty(semantics, kind="bid", **terms):
 @pytest.mark.parametrize(
     ("load", "slots"),
     [
-        (Load(1), 1),
-        (Load(4, (5_000,)), 4),
-        (Load(1, (900, 1_100)), 3),
-        (Load(2, (0, 0)), 64),
+        (CapabilityLoad(1), 1),
+        (CapabilityLoad(4, (5_000,)), 4),
+        (CapabilityLoad(1, (900, 1_100)), 3),
+        (CapabilityLoad(2, (0, 0)), 64),
     ],
 )
 def test_slots_are_the_workers_and_more_where_runs_are_short(load, slots):
@@ -46,14 +46,14 @@ def test_slots_are_the_workers_and_more_where_runs_are_short(load, slots):
 @pytest.mark.parametrize(
     ("load", "open_bids", "fit"),
     [
-        (Load(1), 0, "fits"),
-        (Load(1, (60_000,)), 0, "fits"),  # one long run says little about this input
-        (Load(1, (60_000,) * 4), 0, "never"),
-        (Load(1, input_bytes_max=1_999), 0, "never"),
-        (Load(1, (3_000,), held=1, backlog_ms=3_000), 0, "fits"),
-        (Load(1, (3_000,), held=1, backlog_ms=3_000), 1, "busy"),
-        (Load(1, (3_000,), held=4, backlog_ms=12_000), 0, "busy"),
-        (Load(8, (3_000,), held=4, backlog_ms=12_000), 3, "fits"),
+        (CapabilityLoad(1), 0, "fits"),
+        (CapabilityLoad(1, (60_000,)), 0, "fits"),  # one long run says little about this input
+        (CapabilityLoad(1, (60_000,) * 4), 0, "never"),
+        (CapabilityLoad(1, input_bytes_max=1_999), 0, "never"),
+        (CapabilityLoad(1, (3_000,), held=1, backlog_ms=3_000), 0, "fits"),
+        (CapabilityLoad(1, (3_000,), held=1, backlog_ms=3_000), 1, "busy"),
+        (CapabilityLoad(1, (3_000,), held=4, backlog_ms=12_000), 0, "busy"),
+        (CapabilityLoad(8, (3_000,), held=4, backlog_ms=12_000), 3, "fits"),
     ],
 )
 def test_a_lease_of_15_seconds_fits_by_queue_and_run_times(load, open_bids, fit):
@@ -61,12 +61,12 @@ def test_a_lease_of_15_seconds_fits_by_queue_and_run_times(load, open_bids, fit)
 
 
 def test_an_agent_with_a_long_queue_leaves_only_the_first_round_to_others():
-    duty, load = make_duty(5)[1], Load(1, held=1, backlog_ms=300_000)
+    duty, load = make_duty(5)[1], CapabilityLoad(1, held=1, backlog_ms=300_000)
     assert (assess(load, duty, 0), assess(load, replace(duty, round=2), 0)) == ("busy", "fits")
 
 
 def test_nobody_bids_on_a_lease_too_short_to_report_a_failure():
-    assert assess(Load(1), make_duty(5, lease_ms=200)[1], 0) == "never"
+    assert assess(CapabilityLoad(1), make_duty(5, lease_ms=200)[1], 0) == "never"
 
 
 @pytest.mark.parametrize("semantics", [4, 5])
@@ -82,7 +82,7 @@ def test_a_lease_that_the_node_chose_adds_nothing_to_the_price(semantics):
 def test_a_restarted_agent_finds_what_it_sealed_among_its_blobs():
     world, duty = make_duty(5, "reveal_work")
     blobs = [(digest("other"), 7), (digest("right"), 8), (digest("right"), 7)]
-    assert world.planners["m1"].find_sealed(duty, blobs) == Output(digest("right"), 7)
+    assert world.planners["m1"].find_sealed(duty, blobs) == HeldOutput(digest("right"), 7)
     assert world.planners["m1"].find_sealed(duty, blobs[:2]) is None
 
 
@@ -95,10 +95,10 @@ async def test_the_backlog_counts_other_capabilities_and_runs_that_outlast_the_m
     with pace.hold(CAPABILITY, pool), pace.hold(digest("other"), pool) as other:
         other.began_s = trio.current_time()
         await trio.sleep(30)
-        assert pace.get_load(CAPABILITY, pool, 9) == Load(2, (4_000,), 2, 34_000, 9)
+        assert pace.get_load(CAPABILITY, pool, 9) == CapabilityLoad(2, (4_000,), 2, 34_000, 9)
         assert pace.get_load(CAPABILITY, trio.CapacityLimiter(1), 9).held == 0
     await trio.sleep(600)
-    assert pace.get_load(CAPABILITY, pool, 9) == Load(2, (), 0, 0, 9)
+    assert pace.get_load(CAPABILITY, pool, 9) == CapabilityLoad(2, (), 0, 0, 9)
 
 
 async def test_a_service_that_stays_away_does_not_hold_a_long_lease(autojump_clock):
@@ -114,7 +114,7 @@ async def start_endless_run(nursery, monkeypatch):
     world, duty = make_duty(5, "work", lease_ms=20_000)
     monkeypatch.setattr("node.agents.work.patience.read_clock_ms", lambda: world.time_ms)
     place, kept = SimpleNamespace(chain=SimpleNamespace(state=world.state)), []
-    runs = Runs(place, lambda *_: None, lambda: None, 4)
+    runs = ActiveRuns(place, lambda *_: None, lambda: None, 4)
     assert runs.start(nursery, duty, lambda _: trio.sleep_forever(), lambda _, it: kept.append(it))
     return runs, duty, kept
 
@@ -123,7 +123,7 @@ async def test_a_run_is_ended_in_time_to_report_its_failure(autojump_clock, monk
     began_s = trio.current_time()
     async with trio.open_nursery() as nursery:
         _, _, kept = await start_endless_run(nursery, monkeypatch)
-    assert (kept, round(trio.current_time() - began_s)) == ([Failure("deadline")], 19)
+    assert (kept, round(trio.current_time() - began_s)) == ([RunFailure("deadline")], 19)
 
 
 async def test_a_run_whose_round_is_over_is_dropped(autojump_clock, monkeypatch):

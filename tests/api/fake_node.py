@@ -17,11 +17,11 @@ import msgspec
 import trio
 
 from crdt import facts
-from crdt.document import Document
+from crdt.document import LedgerDocument
 from crdt.facts import COMMON, Fact, Move
 from crdt.stake import StakeView
 from identity import keys
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.work.hirers import Hirers
 from node.api.server import Api, bind
 from node.extras.auctions.service import AuctionService
@@ -104,7 +104,7 @@ class FakeNode(FakeViews):
         self._time_ms = time_ms
         self._stake = StakeView()
         self._entries: list[LogEntry] = []
-        self._document = Document(1)
+        self._document = LedgerDocument(1)
         self._blobs: dict[str, bytes] = {}
         self._tasks: dict[str, Task] = {}
         self._proposed: list[Committee] = []
@@ -113,7 +113,7 @@ class FakeNode(FakeViews):
         self.operations: list[bytes] = []
         self.auctions = FakeAuctions(self._key, self._publish)
         self.services |= {
-            Offers: SimpleNamespace(sharing=SimpleNamespace(trusted=())),
+            SoldCapabilities: SimpleNamespace(sharing=SimpleNamespace(trusted=())),
             Readers: SimpleNamespace(
                 catch_up=trio.lowlevel.checkpoint, everybody=False, list_accounts=dict
             ),

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from crdt.directory import Query, Standing
+from crdt.directory import CommitteeStanding, Query
 from crdt.facts import OfferedCapability
 from crdt.items import Card
 from identity import keys
@@ -85,7 +85,7 @@ class FakeViews:
         query = Query(None, capability, score_min, bond_min, price_max)
         known = Card((OfferedCapability(CAPABILITY, "upper", "1"),), (), PRICE, EXPIRES_MS)
         peers = [member.peer for member in self._genesis.members]
-        found = [peer for peer in peers if query.matches(known, Standing(800_000, BONDED))]
+        found = [peer for peer in peers if query.matches(known, CommitteeStanding(800_000, BONDED))]
         page, following = cut_page(found, str, limit, cursor)
         cards = [await self.card(peer) for peer in page]
         return service.Cards(cards=tuple(cards), found=len(found), next=following)

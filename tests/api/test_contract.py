@@ -16,7 +16,7 @@ from schemathesis.specs.openapi import checks
 
 from node.api.server import describe_api
 from node.extras.auctions.schemas import AuctionLot, AuctionOrder
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.system.network import Network, wait_until
 
 pytestmark = pytest.mark.networks
@@ -109,7 +109,7 @@ class Target:
 def target(tmp_path_factory):
     network = Network(tmp_path_factory.mktemp("alone"), 1)
     node = network.nodes[0]
-    offered = Capability(name="words", kind="command", target=("/bin/cat",))
+    offered = CapabilityConfig(name="words", kind="command", target=("/bin/cat",))
     network.configure(node, {("api", "requests_per_s"): 100_000}, [offered])
     node.start("--allow-single")
     try:

@@ -8,7 +8,7 @@ import trio
 
 from identity import keys
 from node.api import guard as api_guard
-from node.api.guard import TARGET_BYTES_MAX, Limits
+from node.api.guard import TARGET_BYTES_MAX, TokenLimits
 from node.api.server import Api, bind
 from node.pages import cut_page
 from node.problem import Problem
@@ -103,7 +103,7 @@ async def _serve(served, nursery, limits):
 
 
 async def test_more_requests_a_second_than_allowed_are_refused(served, nursery):
-    api, client = await _serve(served, nursery, Limits(requests_per_s=0.001, burst=3))
+    api, client = await _serve(served, nursery, TokenLimits(requests_per_s=0.001, burst=3))
     async with client:
         answers = [await client.get("/v1/status") for _ in range(5)]
     assert [answer.status_code for answer in answers] == [200] * 3 + [429] * 2
@@ -113,7 +113,7 @@ async def test_more_requests_a_second_than_allowed_are_refused(served, nursery):
 
 
 async def test_more_requests_at_once_than_allowed_are_refused(served, nursery, monkeypatch):
-    api, client = await _serve(served, nursery, Limits(in_flight=2))
+    api, client = await _serve(served, nursery, TokenLimits(in_flight=2))
     go_on, both_begun, begun = trio.Event(), trio.Event(), []
     peers = served.node.peers
 
@@ -138,7 +138,7 @@ async def test_more_requests_at_once_than_allowed_are_refused(served, nursery, m
 
 
 async def test_changes_that_wait_do_not_keep_out_who_looks(served, nursery, monkeypatch):
-    api, client = await _serve(served, nursery, Limits(in_flight=4))
+    api, client = await _serve(served, nursery, TokenLimits(in_flight=4))
     go_on, begun, transfer = trio.Event(), [], served.node.transfer
 
     async def wait(to, amount):

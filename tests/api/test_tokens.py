@@ -5,7 +5,7 @@ import pytest
 
 from identity import keys
 from node.api import server
-from node.api.guard import Limits
+from node.api.guard import TokenLimits
 from node.api.server import Api, bind
 from node.grants import book
 from node.routes.table import ROUTES
@@ -98,7 +98,7 @@ async def test_an_event_stream_ends_when_its_token_expires(served, monkeypatch):
 
 
 async def test_no_token_uses_up_the_limits_of_another(served, nursery):
-    api = Api(served.node, TOKEN, limits=Limits(requests_per_s=0.001, burst=2))
+    api = Api(served.node, TOKEN, limits=TokenLimits(requests_per_s=0.001, burst=2))
     port = await nursery.start(api.serve, bind("127.0.0.1", 0))
     wild, calm = await make(served, "wild"), await make(served, "calm")
     owner = {"authorization": f"Bearer {TOKEN}"}

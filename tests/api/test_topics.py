@@ -11,7 +11,7 @@ import node.api.feeds
 import node.api.server
 from crdt import facts
 from identity import keys
-from node.api.feeds import Start, parse_event_id
+from node.api.feeds import StreamStart, parse_event_id
 from node.api.server import Api, bind
 from node.schemas.connections import Peer, Peers
 from node.schemas.log import FactEvent, LogEntry, LogPage
@@ -141,8 +141,8 @@ async def test_an_unknown_topic_is_refused(served, topic):
 
 
 def test_ids_of_events():
-    assert parse_event_id("5") == Start(6, 0)
-    assert parse_event_id("5.0") == Start(5, 1)
+    assert parse_event_id("5") == StreamStart(6, 0)
+    assert parse_event_id("5.0") == StreamStart(5, 1)
     for text in ("", ".", "5.", ".5", "5.x", "-1", "5.-1", "1.1.1", "9" * 20):
         assert parse_event_id(text) is None
 

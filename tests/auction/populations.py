@@ -18,7 +18,7 @@ from crdt.facts import (
     TaskOpened,
 )
 from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionTerms, BundleBid, Lot
-from protocols.auction.screening import Evidence, Screening
+from protocols.auction.screening import ScreenFinding, Screening
 
 ZERO = bytes(32)
 WEIGHT = 1_000_000
@@ -132,7 +132,7 @@ def run_english(
     )
 
 
-def screen(facts: Iterator[Fact]) -> list[Evidence]:
+def screen(facts: Iterator[Fact]) -> list[ScreenFinding]:
     screening = Screening()
     for fact in facts:
         screening.apply(fact, 0)

@@ -11,7 +11,7 @@ from protocols.auction.commit_reveal import (
     compute_work_commitment,
     may_close,
 )
-from protocols.auction.mechanisms import Award, Bid, award_forward, award_reverse
+from protocols.auction.mechanisms import Bid, UnitAward, award_forward, award_reverse
 
 NAMES = (b"a", b"b", b"c")
 AUCTION = b"auction"
@@ -21,7 +21,7 @@ LIMIT = 6
 # Small weights make many exact ties (2 * 3 = 3 * 2); the last are the real range.
 WEIGHTS = ((1, 1, 1), (2, 3, 4), (3, 2, 2), (950_000, 1_000_000, 975_000))
 
-Rule = Callable[..., list[Award]]
+Rule = Callable[..., list[UnitAward]]
 
 
 def utility(rule: Rule, bids: list[Bid], me: int, true: int, seed: bytes, units: int) -> int:
@@ -74,7 +74,7 @@ def test_winners_are_the_best_and_ties_go_by_the_draw() -> None:
     assert award_reverse(bids, 100, seed, AUCTION)[0].bidder == first
     # 20/2 and 30/3 tie exactly, so each sets the other's price: its own bid
     price = {b"a": 20, b"b": 30}[first]
-    assert award_reverse(bids, 100, seed, AUCTION) == [Award(first, price)]
+    assert award_reverse(bids, 100, seed, AUCTION) == [UnitAward(first, price)]
     assert {award.bidder for award in award_reverse(bids, 100, seed, AUCTION, 2)} == {b"a", b"b"}
 
 
@@ -86,8 +86,8 @@ def test_the_order_of_bids_does_not_matter() -> None:
 
 
 def test_alone_and_nobody() -> None:
-    assert award_reverse([Bid(b"a", 5, 1)], 9, SEEDS[0], AUCTION) == [Award(b"a", 9)]
-    assert award_forward([Bid(b"a", 5, 1)], 2, SEEDS[0], AUCTION) == [Award(b"a", 2)]
+    assert award_reverse([Bid(b"a", 5, 1)], 9, SEEDS[0], AUCTION) == [UnitAward(b"a", 9)]
+    assert award_forward([Bid(b"a", 5, 1)], 2, SEEDS[0], AUCTION) == [UnitAward(b"a", 2)]
     assert award_reverse([Bid(b"a", 10, 1)], 9, SEEDS[0], AUCTION) == []
     assert award_forward([Bid(b"a", 1, 1)], 2, SEEDS[0], AUCTION) == []
     assert award_reverse([], 9, SEEDS[0], AUCTION) == []

@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from crdt.facts.auctions import AuctionBid, AuctionTerms, BundleBid
-from protocols.auction.clearing import Contest, Outcome, clear
+from protocols.auction.clearing import AuctionOutcome, Contest, clear
 from protocols.auction.open_prices import (
     beats,
     compute_clock,
@@ -41,7 +41,7 @@ def compute_gains(
 ) -> list[int]:
     """What each bidder gains whose true value (cost) is in `values` when it says `prices`."""
     found = clear(Contest(bytes(32), terms, 0, make_bids(prices, weights), seed))
-    assert isinstance(found, Outcome)
+    assert isinstance(found, AuctionOutcome)
     assert len(found.awards) <= terms.units
     gains = [0, 0, 0]
     for award in found.awards:
@@ -153,7 +153,7 @@ def test_dutch_the_price_is_that_of_the_time():
     terms = make_terms("dutch", "forward", limit=10)
     bid = AuctionBid(NAMES[0], 1_000_000, (BundleBid(b"\0", 70),), 13_000)
     found = clear(Contest(bytes(32), terms, 10_000, (bid,), bytes(32)))
-    assert isinstance(found, Outcome)
+    assert isinstance(found, AuctionOutcome)
     assert [award.price for award in found.awards] == [70]
 
 
@@ -161,4 +161,4 @@ def test_dutch_the_price_is_that_of_the_time():
 def test_nobody_bids_nobody_wins(kind):
     for direction in ("forward", "reverse"):
         terms = make_terms(kind, direction)
-        assert clear(Contest(bytes(32), terms, 0, (), bytes(32))) == Outcome()
+        assert clear(Contest(bytes(32), terms, 0, (), bytes(32))) == AuctionOutcome()

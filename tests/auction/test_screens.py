@@ -17,7 +17,7 @@ from crdt.facts import Fact
 from protocols.auction import screening
 from protocols.auction.screening import Screening
 from protocols.auction.screens import (
-    Payments,
+    PaymentTotals,
     find_components,
     has_low_variation,
     has_relative_distance,
@@ -154,15 +154,15 @@ def test_rotation_counts_runs_in_which_everybody_wins_once():
 def test_components_are_those_that_reach_each_other():
     names = {letter: key(letter) for letter in "abcdefg"}
     arrows = ["ab", "bc", "ca", "cd", "de", "ed", "fg"]
-    edges = {(names[a], names[b]): Payments(1, 1) for a, b in arrows}
+    edges = {(names[a], names[b]): PaymentTotals(1, 1) for a, b in arrows}
     expected = [tuple(sorted(names[x] for x in group)) for group in ("abc", "de")]
     assert find_components(edges) == sorted(expected)
 
 
 def test_component_as_long_as_the_table_needs_no_recursion():
     chain = [number.to_bytes(4) for number in range(20_000)]
-    edges = {pair: Payments(1, 1) for pair in pairwise(chain)} | {
-        (chain[-1], chain[0]): Payments(1, 1)
+    edges = {pair: PaymentTotals(1, 1) for pair in pairwise(chain)} | {
+        (chain[-1], chain[0]): PaymentTotals(1, 1)
     }
     (wash,) = screen_wash_trading(edges)
     assert (len(wash.accounts), wash.volume, wash.net) == (20_000, 20_000, 0)

@@ -20,7 +20,7 @@ from devnet.bench.ledger.data import measure_data
 from devnet.bench.ledger.endurance import compute_slope, measure_endurance
 from devnet.bench.ledger.failover import evaluate as evaluate_failover
 from devnet.bench.ledger.failover import measure_failover
-from devnet.bench.ledger.member_protocol import Event, Reading
+from devnet.bench.ledger.member_protocol import Event, MemberReading
 from devnet.bench.ledger.rolling import TASKS, find_gap, measure_rolling
 from devnet.bench.ledger.year import compare_thirds, measure_year
 from devnet.bench.limits import measure_limits
@@ -29,11 +29,11 @@ from devnet.bench.models.model_servers import GGUF_VARIABLE, choose_model_comman
 from devnet.bench.network.idle import measure_idle
 from devnet.bench.network.put import measure_put
 from devnet.bench.overload.crowd import assign, make_account_key
-from devnet.bench.overload.floods import Measured
+from devnet.bench.overload.floods import FloodMeasurements
 from devnet.bench.overload.floods import evaluate as evaluate_flood
 from devnet.bench.overload.honest import JOIN_SECONDS_MAX
 from devnet.bench.overload.misdeeds import MISDEEDS
-from devnet.bench.report import Recorder, Report, render
+from devnet.bench.report import BenchReport, FigureRecorder, render
 from devnet.bench.simulator import measure_simulator
 from devnet.bench.trading.graphs import count_turns, measure_graphs
 from devnet.bench.trading.light import measure_light
@@ -48,7 +48,7 @@ from tests.system import namespaces
 CHECKPOINT_BATCHES_DEFAULT = Parameters().checkpoint_batches
 
 
-def check_figures(report: Report) -> None:
+def check_figures(report: BenchReport) -> None:
     names = [figure.name for figure in report.figures]
     assert len(set(names)) == len(names)
     for figure in report.figures:
@@ -173,7 +173,7 @@ def test_a_real_committee_orders_the_load(tmp_path):
 
 def test_bounds_for_honest_users_are_judged():
     quiet, slow = [10.0] * 98 + [20.0] * 2, [15.0] * 98 + [90.0] * 2
-    seen = Measured(
+    seen = FloodMeasurements(
         quiet=[quiet, quiet],
         loaded=[slow, quiet],
         joined_ms=[300.0, 500.0],
@@ -304,8 +304,8 @@ def test_the_slope_is_the_lines():
     assert compute_slope([1], [5.0]) == 0.0
 
 
-def read(at_s: float, operations: int, cpu_s: float, *latencies_ms: float) -> Reading:
-    return Reading(
+def read(at_s: float, operations: int, cpu_s: float, *latencies_ms: float) -> MemberReading:
+    return MemberReading(
         at_s=at_s,
         cpu_s=cpu_s,
         rss_bytes=1,
@@ -347,7 +347,7 @@ def test_the_ceiling_counts_one_signature_and_a_check_by_each_other_member():
 
 
 def test_a_report_is_one_json_document(monkeypatch, capsys):
-    recorder = Recorder("limits", {"seconds": 1.0})
+    recorder = FigureRecorder("limits", {"seconds": 1.0})
     recorder.add("something", "us", [3.0, 1.0, 2.0])
     monkeypatch.setattr("devnet.bench.limits.measure_limits", lambda *_: recorder.finish())
     app(["limits", "--json"], standalone_mode=False)

@@ -7,12 +7,12 @@ import msgspec
 import pytest
 
 from devnet.bench import compare, peers
-from devnet.bench.report import Recorder
+from devnet.bench.report import FigureRecorder
 from node.problem import Problem
 
 
 def write_program(tree, **figures):
-    recorder = Recorder("small", {})
+    recorder = FigureRecorder("small", {})
     for name, value in figures.items():
         recorder.add(name, "units", [value])
     report = msgspec.json.encode(recorder.finish()).decode()

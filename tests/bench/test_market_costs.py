@@ -4,23 +4,23 @@ import math
 
 import pytest
 
-from devnet.bench.jobs.market_costs import Bill, Hindsight
+from devnet.bench.jobs.market_costs import BuyerCosts, Hindsight
 
 ASKS = {"liar": 1, "weak": 8, "good": 40}
 
 
 def test_a_wrong_answer_costs_more_than_its_price():
-    assert Bill(credits=100, right=8, wrong=2).compute_cost(12) == 15.5
-    assert Bill(credits=100, right=0, wrong=10).compute_cost(12) == math.inf
+    assert BuyerCosts(credits=100, right=8, wrong=2).compute_cost(12) == 15.5
+    assert BuyerCosts(credits=100, right=0, wrong=10).compute_cost(12) == math.inf
 
 
 @pytest.mark.parametrize(
     ("way", "avoided", "bill"),
     [
-        ("calls", [], Bill(100, 10, 90)),
-        ("tasks", [], Bill(900, 10, 90)),
-        ("tasks", ["liar"], Bill(4_300, 75, 25)),
-        ("tasks", ["liar", "good"], Bill(900, 75, 25)),
+        ("calls", [], BuyerCosts(100, 10, 90)),
+        ("tasks", [], BuyerCosts(900, 10, 90)),
+        ("tasks", ["liar"], BuyerCosts(4_300, 75, 25)),
+        ("tasks", ["liar", "good"], BuyerCosts(900, 75, 25)),
     ],
 )
 def test_the_cheapest_seller_that_is_not_avoided_gets_all_work(way, avoided, bill):

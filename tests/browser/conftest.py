@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from identity.keys import PrivateKey
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.browser.scene import play
 from tests.system.conftest import PATIENT
 from tests.system.network import ROOT, Network, make_environment
@@ -40,7 +40,7 @@ def network(tmp_path_factory):
     parameters = msgspec.structs.replace(PATIENT, snapshot_settlements=2, snapshot_ms_min=1)
     folder = tmp_path_factory.mktemp("dashboard")
     network = Network(folder, 4, outsiders=[LIAR], parameters=parameters)
-    count = Capability(name="count", kind="command", target=["wc", "-c"])
+    count = CapabilityConfig(name="count", kind="command", target=["wc", "-c"])
     for number, node in enumerate(network.nodes):
         network.configure(node, {("agent", "price_base"): 10 + number}, [count])
     try:

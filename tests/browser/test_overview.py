@@ -7,7 +7,7 @@ import pytest
 
 import econode
 from node.home.built_in import BUILT_IN
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.browser.conftest import DESK, require_browser
 from tests.browser.pages import PHONE, read_figure, shoot, show
 from tests.browser.test_order import start
@@ -23,8 +23,10 @@ def run(data):
     return data * 2
 """
 OFFERS = [
-    Capability(name="double", kind="python", target="double:run", specification="Example: ab"),
-    Capability(name="review", kind="command", target=("rev",), verification="accepted"),
+    CapabilityConfig(
+        name="double", kind="python", target="double:run", specification="Example: ab"
+    ),
+    CapabilityConfig(name="review", kind="command", target=("rev",), verification="accepted"),
     BUILT_IN["python"],
 ]
 CALM = "Nothing needs your attention."

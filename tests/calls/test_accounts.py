@@ -15,13 +15,13 @@ from protocols.calls import routing
 from protocols.calls.buying import Tab
 from protocols.calls.metering import BRACKETS_MAX, FRAME_TOKENS, TokenMeter, join_request
 from protocols.calls.rates import MICRO, Rates
-from protocols.calls.routing import SellerRecord, choose
+from protocols.calls.routing import CallExperience, choose
 from protocols.calls.selling import PAUSE_MS, Debtors, SellerTab
-from protocols.calls.tabs import UNSPENT_MAX, Cover, Terms
+from protocols.calls.tabs import UNSPENT_MAX, Cover, TabTerms
 
 BUYER, SELLER = PrivateKey(bytes([1]) * 32), PrivateKey(bytes([2]) * 32)
 RATES = Rates(MICRO, 0, 0)
-TERMS = Terms(bytes(32), bytes(16), BUYER.public, SELLER.public, 7)
+TERMS = TabTerms(bytes(32), bytes(16), BUYER.public, SELLER.public, 7)
 
 
 def meter_of(**request):
@@ -116,7 +116,11 @@ def test_cover_suffices_for_each_call_and_stays_within_what_a_seller_honours(cal
 
 
 def test_routing_weighs_price_time_load_failures_and_conversations():
-    cheap, dear, now_ms = SellerRecord(b"cheap", RATES, 4), SellerRecord(b"dear", RATES, 4), 10**6
+    cheap, dear, now_ms = (
+        CallExperience(b"cheap", RATES, 4),
+        CallExperience(b"dear", RATES, 4),
+        10**6,
+    )
 
     def pick(first=cheap, at_ms=now_ms, familiar=None, price=150):
         found = choose([(first, 100), (dear, price)], at_ms, familiar)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.calls.payer import Payer
+from node.calls.payer import RunPayer
 from protocols.calls.allowance import Fund, fit_allowance, plan_ceiling_raise_ms
 from protocols.calls.rates import MICRO, Rates
 
@@ -50,5 +50,5 @@ def test_many_detached_commands_leave_the_kept_token_room_for_more():
             list_funds=lambda slots, held=held: [Fund(limit, held, slots)],
             _spending=SimpleNamespace(find_remaining_micro=lambda _: limit),
         )
-        held += 100 * plan_ceiling_raise_ms(100, 0, Payer.list_command_funds(payer, 1, True))
+        held += 100 * plan_ceiling_raise_ms(100, 0, RunPayer.list_command_funds(payer, 1, True))
     assert limit - held > limit // 20

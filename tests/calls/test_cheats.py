@@ -6,10 +6,10 @@ import trio.testing
 from msgspec.structs import replace
 
 from identity import schema
-from node.calls import deals
+from node.calls import suppliers
 from node.calls.buyer import Buyer
-from node.calls.wares import CallFailed
-from node.home.config import Calls, Config
+from node.calls.products import CallFailed
+from node.home.config import CallsConfig, Config
 from node.problem import Problem
 from protocols.calls import messages
 from protocols.calls.buying import SPARE_MIN, Tab
@@ -117,11 +117,11 @@ def test_a_deleted_cell_ends_the_tab_and_the_next_begins_at_nothing(tmp_path):
 
 def test_the_owners_ceiling_bounds_unspent_cover(tmp_path):
     async def story(sim, call):
-        sim.nodes["alice"].config = Config(calls=Calls(prepaid_max=28))
+        sim.nodes["alice"].config = Config(calls=CallsConfig(prepaid_max=28))
         with pytest.raises(Problem, match="prepaid_max"):
             await call()
         assert sim.read_cover() == 0
-        sim.nodes["alice"].config = Config(calls=Calls(prepaid_max=40))
+        sim.nodes["alice"].config = Config(calls=CallsConfig(prepaid_max=40))
         for _ in range(10):
             await call()
             assert sim.read_cover() * MICRO - sim.read_tab("alice")[0] < 41 * MICRO
@@ -166,7 +166,7 @@ def test_an_answer_that_is_not_streamed_counts_against_the_bound_on_memory(tmp_p
         with pytest.raises(Problem, match="too much output"):
             await call()
 
-    monkeypatch.setattr(deals, "OUTPUT_BYTES_HELD_MAX", 500)
+    monkeypatch.setattr(suppliers, "OUTPUT_BYTES_HELD_MAX", 500)
     play(tmp_path, story)
 
 
@@ -188,7 +188,7 @@ def test_a_seller_that_talks_but_begins_no_session_holds_no_call_for_ever(tmp_pa
 def test_a_seller_that_has_gone_is_not_prepaid_on_its_old_quote(tmp_path, pause_s):
     async def story(sim, call):
         await sim.add_rival(Rates(0, 1_000, 800_000))
-        sim.nodes["alice"].config = Config(calls=Calls(prepaid_max=0))
+        sim.nodes["alice"].config = Config(calls=CallsConfig(prepaid_max=0))
         with pytest.raises(Problem, match="prepaid_max"):
             await call()
         sim.nodes["alice"].config = Config()

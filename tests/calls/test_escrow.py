@@ -5,7 +5,7 @@ import trio
 from crdt.facts.tabs import TabClaimed, TabClosed
 from node.calls.claims import CLAIM_SECONDS, Claims
 from protocols.calls.rates import MICRO, round_up
-from protocols.calls.tabs import PURPOSE, Terms, read_cover
+from protocols.calls.tabs import PURPOSE, TabTerms, read_cover
 from protocols.ledger.operations.cells import Prepay
 from protocols.ledger.operations.tabs import ClaimTab, CloseTab, FundTab
 from protocols.ledger.tabs import rules
@@ -18,7 +18,7 @@ from tests.ledger.rules.test_decisions import Town
 
 def sign(town, credits, signer="alice"):
     pair = (town.key("alice"), town.key("m1"))
-    terms = Terms(
+    terms = TabTerms(
         town.committee.network, town.committee.id, *pair, read_cover(town.books, *pair).tab
     )
     return terms.tab, terms.sign(town.keys[signer], 1, credits * MICRO)

@@ -12,7 +12,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.websocket import MESSAGE_BYTES_MAX
 from protocols.genesis import Parameters
 from tests.system.network import wait_until
@@ -136,9 +136,9 @@ def test_calls_at_once_are_each_paid_and_counted_against_their_token(lab, node):
 
 
 def test_runs_of_many_threads_share_requests_and_a_stream_but_not_their_verdicts(node, monkeypatch):
-    streams, read_stream = [], Caller.read_stream
+    streams, read_stream = [], ApiCaller.read_stream
     monkeypatch.setattr(
-        Caller, "read_stream", lambda *a, **k: streams.append(a[1]) or read_stream(*a, **k)
+        ApiCaller, "read_stream", lambda *a, **k: streams.append(a[1]) or read_stream(*a, **k)
     )
     start, inputs = read_position(node), [*make_inputs(22), b"refused", b"bad"]
     together = threading.Barrier(len(inputs))

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from identity.keys import compute_peer_id
 from node.calls.buyer import Buyer
-from node.calls.seller import Seller
+from node.calls.seller import CallSeller
 from node.problem import Problem
 from protocols.calls import messages
 from protocols.calls.rates import MICRO
@@ -39,7 +39,7 @@ def test_an_old_buyer_is_named_and_keeps_its_cover(tmp_path):
             await call()
         buyer = compute_peer_id(sim.world.keys["alice"])
         assert f"upgrade Econode on {buyer}" in refusal.value.detail
-        assert not sim.nodes["m1"].services[Seller].customers
+        assert not sim.nodes["m1"].services[CallSeller].customers
         cover = sim.read_cover()
         del sim.tamper
         await pass_time(1)

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 import econode
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from protocols.calls.tabs import UNSPENT_MAX
 from tests.agents.offers.test_serve_on_nodes import Serving
 from tests.system.network import Network, wait_until
@@ -41,7 +41,7 @@ def network(tmp_path_factory):
     for number, node in enumerate(network.nodes):
         (node.home.path / "work.py").write_text(WORK)
         names = ("echo", "parse") if number else ()
-        offered = [Capability(name=x, kind="python", target=f"work:{x}") for x in names]
+        offered = [CapabilityConfig(name=x, kind="python", target=f"work:{x}") for x in names]
         network.configure(node, {("agent", "price_base"): 1 if number == 1 else 10}, offered)
     try:
         network.start()

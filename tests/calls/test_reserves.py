@@ -6,11 +6,17 @@ from hypothesis import strategies as st
 
 from node.calls import reserves
 from node.calls.reserves import RECENT_MS, Reserves
-from node.home.config import Calls, Config
+from node.home.config import CallsConfig, Config
 from node.problem import Problem
 from node.schemas.status import Trading
 from protocols.calls.rates import round_up
-from protocols.calls.reserves import RENEWALS_MAX, WEALTH_PARTS, Funds, TabBalance, plan_reserves
+from protocols.calls.reserves import (
+    RENEWALS_MAX,
+    WEALTH_PARTS,
+    BuyerFunds,
+    TabBalance,
+    plan_reserves,
+)
 from protocols.calls.tabs import UNSPENT_MAX
 from protocols.ledger.operations.tabs import FundTab
 from protocols.ledger.tabs.rules import GRACE_MS, TAB_DEPOSIT, TERM_MS
@@ -31,7 +37,7 @@ def fundings(monkeypatch):
 
     def start(sim, *arguments, start=Simulation.start, **options):
         sims.append(sim)
-        sim.configs["m1"] = Config(calls=Calls(on_account_max=0))
+        sim.configs["m1"] = Config(calls=CallsConfig(on_account_max=0))
         start(sim, *arguments, **options)
 
     def describe_trading(_):
@@ -68,7 +74,7 @@ async def call_once(call):
         st.builds(TabBalance, st.integers(0, UNSPENT_MAX), st.integers(-GRACE_MS, TERM_MS)),
     ),
     recent=st.lists(st.sampled_from(SELLERS), unique=True),
-    funds=st.builds(Funds, st.integers(0, 200_000), st.integers(0, 20_000), st.integers(0, 9)),
+    funds=st.builds(BuyerFunds, st.integers(0, 200_000), st.integers(0, 20_000), st.integers(0, 9)),
 )
 def test_a_plan_keeps_within_every_limit_and_comes_to_rest(tabs, recent, funds):
     plan = plan_reserves(recent, tabs, funds)
@@ -86,10 +92,10 @@ def test_a_plan_keeps_within_every_limit_and_comes_to_rest(tabs, recent, funds):
 
 
 def test_sellers_get_equal_shares_and_a_tab_above_its_share_lapses():
-    funds = Funds(100_000, 5_000, 1)
+    funds = BuyerFunds(100_000, 5_000, 1)
     assert plan_reserves(SELLERS[:8], {}, funds) == dict.fromkeys(SELLERS[:8], 500 - RENEWALS_MAX)
     assert SELLERS[0] not in plan_reserves(SELLERS[:8], {SELLERS[0]: TabBalance(FULL, 0)}, funds)
-    assert plan_reserves(SELLERS[:8], {}, Funds(2_000, 5_000, 1)) == {SELLERS[0]: 128}
+    assert plan_reserves(SELLERS[:8], {}, BuyerFunds(2_000, 5_000, 1)) == {SELLERS[0]: 128}
 
 
 def test_a_node_that_never_called_funds_and_writes_nothing(tmp_path, fundings):
@@ -106,7 +112,7 @@ def test_nothing_is_funded_ahead(tmp_path, reason):
     async def story(sim, call):
         await call()
         alice = sim.nodes["alice"]
-        alice.config = Config(calls=Calls(fund_ahead=reason != "switched off"))
+        alice.config = Config(calls=CallsConfig(fund_ahead=reason != "switched off"))
         if reason == "avoided":
             alice.services[Reserves]._buyer.scout._avoided = {sim.world.keys["m1"]}
         await pass_time(3)

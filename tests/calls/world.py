@@ -18,13 +18,13 @@ from identity.keys import PrivateKey
 from node.calls.buyer import Buyer
 from node.calls.claims import Claims
 from node.calls.debts import Debts
-from node.calls.orders import Order
-from node.calls.seller import Seller
+from node.calls.orders import CallOrder
+from node.calls.products import Products, StoredProduct
+from node.calls.seller import CallSeller
 from node.calls.totals import Totals
-from node.calls.wares import StoredWare, Wares
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.home.config import Config
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.problem import Problem
 from node.schemas.status import Trading
 from node.service_set import ServiceSet
@@ -161,7 +161,7 @@ class Outcome:
 class Simulation:
     """Alice calls the model of m1 from several callers. One fault comes in mid-stream."""
 
-    services = (Wire, Totals, Debts, Seller, Claims, Buyer)
+    services = (CallWire, Totals, Debts, CallSeller, Claims, Buyer)
 
     def __init__(self, seed, folder, semantics=6):
         self.chance = chance = random.Random(seed)
@@ -183,7 +183,7 @@ class Simulation:
 
     async def _submit(self, name, body):
         body = schema.decode(schema.encode(body), type(body), size_max=4_096)  # as a member does
-        self._pool.append((name, body, Ordered(None)))
+        self._pool.append((name, body, SubmittedOperation(None)))
         return self._pool[-1][2]
 
     def _order(self):
@@ -244,12 +244,12 @@ class Simulation:
             flush=trio.lowlevel.checkpoint,
         )
         node.home.path.mkdir(exist_ok=True)
-        wares = services.share(Wares.__new__(Wares))
-        wares.find = lambda *_: self._models.get(name, "it sells nothing")
-        wares.models, wares.is_timed = {MODEL: Model}, lambda id_: id_ != MODEL
-        wares._offers = SimpleNamespace(pricers={}, on_quote=[])
-        wares._stored = services.list_of(StoredWare)
-        wares.describe_capacity = lambda _, slots, calls: messages.Capacity(
+        products = services.share(Products.__new__(Products))
+        products.find = lambda *_: self._models.get(name, "it sells nothing")
+        products.models, products.is_timed = {MODEL: Model}, lambda id_: id_ != MODEL
+        products._offers = SimpleNamespace(pricers={}, on_quote=[])
+        products._stored = services.list_of(StoredProduct)
+        products.describe_capacity = lambda _, slots, calls: messages.Capacity(
             max(0, slots - calls), max(0, calls - slots), 0
         )
         services.share(self._jobs.setdefault(name, Jobs(node)))
@@ -273,7 +273,7 @@ class Simulation:
 
         while self._is_calling:
             await pass_time(self.chance.uniform(0.01, 0.3))
-            order = Order(MODEL, "model", lambda: [self.world.keys["m1"]], REQUEST, TokenMeter)
+            order = CallOrder(MODEL, "model", lambda: [self.world.keys["m1"]], REQUEST, TokenMeter)
             try:
                 with trio.move_on_after(self.chance.choice([0.4, 60, 60, 60])):  # some hang up
                     await buyer.call(order, deliver)
@@ -305,7 +305,7 @@ class Simulation:
 
     async def call(self):
         sellers = [self.world.keys[name] for name in self._models]
-        order = Order(MODEL, "model", lambda: sellers, REQUEST, TokenMeter)
+        order = CallOrder(MODEL, "model", lambda: sellers, REQUEST, TokenMeter)
         return await self.nodes["alice"].services[Buyer].call(order)
 
     async def restart(self, *names, forgets=False):

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from econode.exec.formats.queue_messages import QueueEntry
 from econode.schemas.commands import MachineQueue, QueuedJob, Queues
-from node.agents.work.executor import Executor, Limits
+from node.agents.work.executor import CallLimits, CapabilityExecutor
 from node.commands import asking
 from node.commands.admin import shutdown
 from node.exec.queue import selling
@@ -71,12 +71,12 @@ async def test_a_listing_hides_others_commands_and_omits_started_ones_last(tmp_p
         )
 
     def list_commands(viewer):
-        return [entry.command for entry in selling.Sales.list_queue(sales, viewer).entries]
+        return [entry.command for entry in selling.HostedSales.list_queue(sales, viewer).entries]
 
     sales = SimpleNamespace(
         count_cores=lambda: 1,
         list_unfinished=lambda: [make_sale(b"ann", 0), make_sale(b"bob", 1)],
-        _node=SimpleNamespace(executor=Executor([], Limits(), 1, tmp_path)),
+        _node=SimpleNamespace(executor=CapabilityExecutor([], CallLimits(), 1, tmp_path)),
     )
     assert list_commands(b"ann") == ["ann", ""]
     assert list_commands(b"eve") == ["", ""]

@@ -11,8 +11,8 @@ import trio
 from crdt.facts import CellWritten
 from econode.async_node import AsyncNode
 from econode.client.address import Address
-from econode.client.caller import Caller
-from econode.client.transport import Answer
+from econode.client.caller import ApiCaller
+from econode.client.transport import HttpResponse
 from econode.errors import TYPE_PREFIX
 from identity import envelope, schema
 from identity.envelope import Context
@@ -56,7 +56,7 @@ class Members(World):
 
     def connect(self, number):
         door = _Door(self, self.nodes[number])
-        return AsyncNode(Caller(lambda: Address("", "token", None), door, "main"))
+        return AsyncNode(ApiCaller(lambda: Address("", "token", None), door, "main"))
 
     @property
     def view(self):
@@ -124,7 +124,7 @@ class _Door:
         else:
             value = request.content if request.method == "PUT" else None
             found = await self._write(value, **request.params)
-        return Answer(409 if "type" in found else 200, json.dumps(found).encode(), {})
+        return HttpResponse(409 if "type" in found else 200, json.dumps(found).encode(), {})
 
     async def _get(self, name, changed_from=None, seconds=20, **_):
         with trio.move_on_after(seconds):

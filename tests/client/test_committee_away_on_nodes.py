@@ -5,7 +5,7 @@ from contextlib import closing
 
 import trio
 
-from devnet.bench.jobs.owners import Owners
+from devnet.bench.jobs.owners import BenchOwners
 from devnet.bench.jobs.sites import Loopback
 from devnet.processes import NodeProcess, stop_all
 from node.machine.installation import make_command
@@ -32,7 +32,7 @@ print("done", end="")
 
 
 def test_requests_name_the_absent_founder_once_and_go_on_when_it_returns(tmp_path, caplog):
-    owners = Owners(tmp_path, NAMES, Loopback(NAMES))
+    owners = BenchOwners(tmp_path, NAMES, Loopback(NAMES))
     lab = owners.lab
     with ThreadPoolExecutor(16) as threads, closing(lab):
         owners.switch_on("ann", "--no-share")

@@ -24,8 +24,8 @@ TRIAL = '''"""A feature for this test."""
 from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager
 
-from econode.client.caller import Caller
-from econode.client.cell import Cell
+from econode.client.caller import ApiCaller
+from econode.client.cell import CellHandle
 from econode.client.lease import Lease, hold
 from econode.client.namespace import Namespace
 
@@ -35,7 +35,7 @@ STEP = 2
 class AsyncTrial:
     """Async client of the trial."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
 
     async def read(self, field: str, /, *more: str, step: int = STEP) -> list[int]:
@@ -50,7 +50,7 @@ class AsyncTrial:
 
     def reserve(self, name: str) -> AbstractAsyncContextManager[Lease]:
         """Hold a lock."""
-        return hold(Lease(Cell(self._caller, name, None), 30), None)
+        return hold(Lease(CellHandle(self._caller, name, None), 30), None)
 
 
 trial = Namespace(AsyncTrial)
@@ -116,7 +116,7 @@ def test_a_module_and_one_line_give_both_clients_a_namespace(tmp_path):
         ("trial = Namespace(AsyncTrial)", "", "expected `trial = Namespace(CLASS)`"),
         ("STEP", "LEASE_S", "LEASE_S has two meanings"),
         (
-            "return hold(Lease(Cell(self._caller, name, None), 30), None)",
+            "return hold(Lease(CellHandle(self._caller, name, None), 30), None)",
             "async with hold(): 1",
             "move `async with` and `async for` into a function",
         ),
@@ -134,7 +134,7 @@ class Sent(Exception):
 
 
 class Recorder:
-    """A `Caller` that ends each call at its first request."""
+    """An `ApiCaller` that ends each call at its first request."""
 
     committee = "main"
     awaiting = staticmethod(nullcontext)

@@ -11,7 +11,7 @@ import pytest
 
 from devnet.sim.defects.patch import applied
 from devnet.sim.defects.search import DEFECTS
-from devnet.sim.plan import Plan
+from devnet.sim.plan import WorldPlan
 from devnet.sim.run import run_world
 from devnet.sim.twins import load_scenarios, run_scenario
 
@@ -25,7 +25,7 @@ class Crasher(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     what: str
     defect: str | None
     breach: str | None
-    plan: Plan
+    plan: WorldPlan
 
 
 def read(path):

@@ -6,7 +6,7 @@ from functools import cache
 from crdt import log
 from crdt.antientropy import AntiEntropy
 from crdt.heads import Prover, Voters, get_head, sign_head
-from crdt.replica import Change, ProvenEntry, Replica
+from crdt.replica import EntryWithProof, MergeEffect, Replica
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context
@@ -24,21 +24,25 @@ def make_replica() -> Replica:
     return Replica(PROVER)
 
 
-def prove(entry: log.Entry, key: PrivateKey | None) -> ProvenEntry:
+def prove(entry: log.Entry, key: PrivateKey | None) -> EntryWithProof:
     """The entry with the proof of `key`, or of the committee."""
     if key is not None:
-        return ProvenEntry(entry, sign_head(key, NETWORK, entry.header))
+        return EntryWithProof(entry, sign_head(key, NETWORK, entry.header))
     context = Context(NETWORK, COMMITTEE, 0, log.HEAD_KIND)
     payload = schema.encode(get_head(entry.header))
     signatures = {
         member.public: envelope.sign(member, context, payload).signature for member in MEMBERS[:3]
     }
-    return ProvenEntry(entry, Certificate.collect(context, payload, signatures).encode())
+    return EntryWithProof(entry, Certificate.collect(context, payload, signatures).encode())
 
 
 def make_chain(
-    key: PrivateKey | None, count: int, *, base: list[ProvenEntry] | None = None, salt: bytes = b""
-) -> list[ProvenEntry]:
+    key: PrivateKey | None,
+    count: int,
+    *,
+    base: list[EntryWithProof] | None = None,
+    salt: bytes = b"",
+) -> list[EntryWithProof]:
     """`base` and entries after it up to `count`; another salt makes a fork."""
     author = key.public if key else COMMITTEE
     chain = list(base or [])
@@ -50,7 +54,7 @@ def make_chain(
 
 
 @cache
-def make_pool() -> tuple[ProvenEntry, ...]:
+def make_pool() -> tuple[EntryWithProof, ...]:
     """Three honest authors (one a committee), one that forked thrice, one that forked at once."""
     honest = [*make_chain(KEYS[0], 6), *make_chain(KEYS[1], 4), *make_chain(None, 3)]
     trunk = make_chain(KEYS[2], 7)
@@ -72,11 +76,11 @@ def exchange(source: Replica, target: Replica) -> None:
             target.merge(proven)
 
 
-def count_entries(changes: list[Change]) -> int:
+def count_entries(changes: list[MergeEffect]) -> int:
     return sum(len(change.entries) for change in changes)
 
 
-def list_entries() -> list[ProvenEntry]:
+def list_entries() -> list[EntryWithProof]:
     return [*make_pool(), *make_chain(KEYS[4], 20), *make_chain(KEYS[5], 3)]
 
 

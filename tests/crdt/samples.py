@@ -7,7 +7,7 @@ from typing import get_args
 import msgspec
 
 from crdt.facts import AnyFact, Fact
-from devnet.vectors.fixtures.sample import Sampler, Size
+from devnet.vectors.fixtures.sample import Size, ValueSampler
 from identity import schema
 
 KINDS = get_args(AnyFact)
@@ -16,7 +16,7 @@ ITEMS_MAX = 64
 SIZES: tuple[Size, ...] = ("least", "usual", "most")
 
 
-class Extremes(Sampler):
+class Extremes(ValueSampler):
     """`least` gives None, empty lists and the lowest numbers; `most` the longest texts, full lists
     and the highest numbers."""
 

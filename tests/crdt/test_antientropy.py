@@ -27,7 +27,7 @@ from crdt.exchange import (
     list_marks,
 )
 from crdt.ranges import PLACE_DIGITS, locate
-from crdt.replica import Change, ProvenEntry, Replica
+from crdt.replica import EntryWithProof, MergeEffect, Replica
 from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
@@ -42,7 +42,7 @@ class World:
         self.loss = loss
         self.names = [bytes([i]) for i in range(count)]
         self.replicas = [make_replica() for _ in range(count)]
-        self.changes: list[list[Change]] = [[] for _ in range(count)]
+        self.changes: list[list[MergeEffect]] = [[] for _ in range(count)]
         self.nodes = [
             AntiEntropy(replica, changes.append, b"%d" % seed)
             for replica, changes in zip(self.replicas, self.changes, strict=True)
@@ -86,7 +86,7 @@ class World:
         self._send(target, self.nodes[target[0]].handle(source, received))
 
 
-def scatter(world: World, pool: list[ProvenEntry]) -> None:
+def scatter(world: World, pool: list[EntryWithProof]) -> None:
     for proven in pool:
         world.random.choice(world.replicas).merge(proven)
 
@@ -180,7 +180,7 @@ def test_an_idle_peer_that_has_lost_its_slot_asks_often() -> None:
     assert count_messages(world, 4 * EQUAL_TICKS) == 4
 
 
-def make_crowd(count: int) -> list[ProvenEntry]:
+def make_crowd(count: int) -> list[EntryWithProof]:
     """The first entries of `count` authors."""
     keys = [PrivateKey(hashlib.sha256(b"crowd%d" % i).digest()) for i in range(count)]
     return [proven for key in keys for proven in make_chain(key, 1)]

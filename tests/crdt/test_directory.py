@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crdt import directory, log
-from crdt.directory import Directory, Place, Query, Register, Standing
+from crdt.directory import CommitteeStanding, DataAddress, Directory, Query, Register
 from crdt.facts import OfferedCapability
-from crdt.items import Card, Data, Item, WorkReceipt, decode_item, encode_item
+from crdt.items import Card, Data, LogItem, WorkReceipt, decode_item, encode_item
 from identity.cbor import encode
 from identity.errors import InvalidBytes
 
@@ -20,7 +20,7 @@ COUNT = OfferedCapability(hashlib.sha256(b"count").digest(), "count", "1")
 SORT = OfferedCapability(hashlib.sha256(b"sort").digest(), "sort", "2")
 
 
-def make_log(author: bytes, *entries: list[Item | bytes]) -> list[log.Entry]:
+def make_log(author: bytes, *entries: list[LogItem | bytes]) -> list[log.Entry]:
     made: list[log.Entry] = []
     for position, items in enumerate(entries):
         previous = made[-1].header.hash() if made else log.GENESIS_PREVIOUS
@@ -50,7 +50,7 @@ def make_card(price_hint: int, expires_ms: int, *capabilities: OfferedCapability
         Data("app", "key", None),
     ],
 )
-def test_items_come_back(item: Item) -> None:
+def test_items_come_back(item: LogItem) -> None:
     assert decode_item(encode_item(item)) == item
 
 
@@ -71,7 +71,7 @@ def test_items_out_of_bounds_are_refused(value: object) -> None:
 
 
 def find(found: Directory, now_ms: int, **query: Any) -> list[bytes]:
-    standings = {A: Standing(500, 30), B: Standing(500, 20)}
+    standings = {A: CommitteeStanding(500, 30), B: CommitteeStanding(500, 20)}
     offers = found.find(now_ms, Query(**query), standings.__getitem__)
     return [offer.agent for offer, _ in offers]
 
@@ -100,10 +100,10 @@ def test_cards_are_filtered_by_score_bond_and_price_and_the_best_score_comes_fir
     assert find(found, 0, price_max=8) == [B]
     assert find(found, 0, score_min=500) == [B, A]
     assert find(found, 0, score_min=501) == []
-    better = {A: Standing(501, 0), B: Standing(500, 0)}
+    better = {A: CommitteeStanding(501, 0), B: CommitteeStanding(500, 0)}
     offers = found.find(0, Query(), better.__getitem__)
     assert [offer.agent for offer, _ in offers] == [A, B]
-    banned = {A: Standing(501, 30, is_banned=True), B: Standing(500, 0)}
+    banned = {A: CommitteeStanding(501, 30, is_banned=True), B: CommitteeStanding(500, 0)}
     offers = found.find(0, Query(), banned.__getitem__)
     assert [offer.agent for offer, _ in offers] == [B]
 
@@ -113,7 +113,7 @@ def test_a_forked_authors_card_is_not_found_any_more() -> None:
     found = make_directory(entries)
     touched = found.freeze(A, entries[:1])
     assert touched.card
-    assert touched.data == {Place("n", "x"), Place("n", "y")}
+    assert touched.data == {DataAddress("n", "x"), DataAddress("n", "y")}
     assert find(found, 0) == []
     assert found.is_frozen(A)
     assert found.get_card(A) is not None
@@ -136,8 +136,8 @@ def test_data_is_set_replaced_and_removed_and_bounded(monkeypatch: pytest.Monkey
     assert found.list_namespace(A, "n") == {"x": Register(b"4", 1, 0)}
     assert found.get_data(A, "n", "z") is None
     assert found.get_data(B, "n", "x") is None
-    assert not found.has_room(A, Place("n", "y"), 1)
-    assert found.has_room(A, Place("n", "x"), 1)
+    assert not found.has_room(A, DataAddress("n", "y"), 1)
+    assert found.has_room(A, DataAddress("n", "x"), 1)
 
 
 def test_the_bytes_of_an_author_and_the_keys_of_a_namespace_are_bounded(
@@ -185,7 +185,7 @@ ITEMS = st.one_of(
 
 @given(logs=st.lists(st.lists(ITEMS, max_size=5), max_size=8), left=st.integers(0, 8))
 def test_the_map_of_an_author_follows_from_its_entries_alone(
-    logs: list[list[Item | bytes]], left: int
+    logs: list[list[LogItem | bytes]], left: int
 ) -> None:
     """Whatever it writes: bounds hold, what has room counts, and a fold anew gives the same."""
     with pytest.MonkeyPatch.context() as patch:
@@ -205,7 +205,7 @@ def test_the_map_of_an_author_follows_from_its_entries_alone(
             assert len(after) <= 4
             assert max(Counter(place.namespace for place in after).values(), default=0) <= 2
             assert sum(len(register.value) for register in after.values()) <= 12
-            for place in (Place("a", "a"), Place("b", "c")):
+            for place in (DataAddress("a", "a"), DataAddress("b", "c")):
                 room = found.has_room(A, place, 3)
                 follow = make_log(A, *logs[: entry.header.position + 1], [Data(*place, b"new")])
                 tried = make_directory(follow)

@@ -9,7 +9,7 @@ import pytest
 from pycrdt import Doc, Map
 
 from crdt import document, facts
-from crdt.document import Document
+from crdt.document import LedgerDocument
 from crdt.facts import COMMON, Fact, Move, OfferedCapability, Score
 from crdt.items import Card
 
@@ -52,8 +52,8 @@ ENTRIES: list[list[Fact]] = [
 CARD = Card((OfferedCapability(B, "count", "1"),), ("/ip4/1.2.3.4/tcp/1",), 5, 99)
 
 
-def make_document() -> Document:
-    made = Document(7)
+def make_document() -> LedgerDocument:
+    made = LedgerDocument(7)
     for number, entry in enumerate(ENTRIES):
         made.apply_facts(entry, number)
     made.apply_card(B, CARD)
@@ -122,7 +122,7 @@ def test_another_process_makes_the_same_bytes(seed: str) -> None:
 
 def test_deltas_make_up_the_whole() -> None:
     """A reader that starts empty and applies each delta holds what the snapshot holds."""
-    source, reader = Document(7), Doc[object]()
+    source, reader = LedgerDocument(7), Doc[object]()
     subscription = source.observe(reader.apply_update)
     for number, entry in enumerate(ENTRIES):
         source.apply_facts(entry, number)
@@ -143,7 +143,7 @@ def test_deltas_make_up_the_whole() -> None:
 
 
 def test_what_a_new_round_undoes_is_shown_no_longer() -> None:
-    shown = Document(1)
+    shown = LedgerDocument(1)
     shown.apply_facts(ENTRIES[0], 0)
     shown.apply_facts(ENTRIES[1], 1)
     shown.apply_facts(ENTRIES[2][:1], 2)
@@ -155,7 +155,7 @@ def test_what_a_new_round_undoes_is_shown_no_longer() -> None:
 
 def test_the_tasks_shown_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(document, "TASKS_MAX", 3)
-    shown = Document(1)
+    shown = LedgerDocument(1)
     ids = [hashlib.sha256(bytes([i])).digest() for i in range(10)]
     for task in ids:
         shown.apply_facts(
@@ -180,7 +180,7 @@ def test_the_tasks_shown_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("text", ["", "\0", "\u202e/../", "\U0010ffff", "__proto__", "é" * 64])
 def test_what_strangers_write_is_shown_as_it_is(text: str) -> None:
     """Names, addresses and values come from other peers; a Yjs client reads them back."""
-    shown, reader = Document(1), Doc[object]()
+    shown, reader = LedgerDocument(1), Doc[object]()
     card = Card((OfferedCapability(B, text or "x", text or "x"),), (text or "x",), 5, 99)
     shown.apply_card(A, card)
     shown.apply_data(A, text or "x", text or "x", text.encode())

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from crdt import facts
-from crdt.explain import Explanation, Period
+from crdt.explain import RatingPeriod, ScoreExplainer
 from crdt.facts import Fact, Snapshot
 from crdt.reputation import InvalidSnapshot, ReputationView
 
@@ -45,14 +45,16 @@ def make_facts(seed: int, count: int = 60) -> tuple[list[Fact], ReputationView]:
     return made, view
 
 
-def explain(agent: bytes, made: list[Fact], first: int, start: Snapshot | None) -> list[Period]:
-    fold = Explanation(agent, start)
+def explain(
+    agent: bytes, made: list[Fact], first: int, start: Snapshot | None
+) -> list[RatingPeriod]:
+    fold = ScoreExplainer(agent, start)
     for number, fact in enumerate(made[first:], first):
         fold.apply(number, 0, fact)
     return list(fold.get_periods())
 
 
-def recompute(period: Period, good: int, bad: int) -> tuple[int, int, int]:
+def recompute(period: RatingPeriod, good: int, bad: int) -> tuple[int, int, int]:
     good, bad = good * 63 // 64, bad * 255 // 256
     for rating in (reason.rating for reason in period.reasons):
         share = 10**6

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from crdt import log, replica
 from crdt.heads import check_fork, sign_head
-from crdt.replica import ProvenEntry, Replica
+from crdt.replica import EntryWithProof, Replica
 from identity.envelope import Context, sign
 from identity.errors import InvalidBytes
 from identity.schema import encode
@@ -145,7 +145,7 @@ def test_two_orders_of_two_proofs_make_one_fork_proof() -> None:
     assert len(proofs) == 1
 
 
-def forge() -> list[tuple[str, ProvenEntry]]:
+def forge() -> list[tuple[str, EntryWithProof]]:
     honest = make_chain(KEYS[0], 2)
     header = honest[1].entry.header
     context = Context(NETWORK, bytes(16), 0, log.HEAD_KIND)
@@ -157,16 +157,16 @@ def forge() -> list[tuple[str, ProvenEntry]]:
     return [
         (
             "in another's name",
-            ProvenEntry(honest[1].entry, sign(KEYS[1], context, encode(head)).data),
+            EntryWithProof(honest[1].entry, sign(KEYS[1], context, encode(head)).data),
         ),
-        ("another network", ProvenEntry(honest[1].entry, sign_head(KEYS[0], bytes(32), header))),
+        ("another network", EntryWithProof(honest[1].entry, sign_head(KEYS[0], bytes(32), header))),
         (
             "another kind",
-            ProvenEntry(honest[1].entry, sign(KEYS[0], other_kind, encode(head)).data),
+            EntryWithProof(honest[1].entry, sign(KEYS[0], other_kind, encode(head)).data),
         ),
-        ("the proof of another", ProvenEntry(honest[1].entry, honest[0].proof)),
-        ("other items", ProvenEntry(wrong_items, honest[1].proof)),
-        ("no proof", ProvenEntry(honest[1].entry, b"")),
+        ("the proof of another", EntryWithProof(honest[1].entry, honest[0].proof)),
+        ("other items", EntryWithProof(wrong_items, honest[1].proof)),
+        ("no proof", EntryWithProof(honest[1].entry, b"")),
         ("a peer for a committee", prove(committee, KEYS[0])),
         ("links to nothing", prove(unlinked, KEYS[0])),
         ("an unknown committee", prove(log.append(bytes(16), 0, bytes(32), 0, []), None)),
@@ -174,7 +174,7 @@ def forge() -> list[tuple[str, ProvenEntry]]:
 
 
 @pytest.mark.parametrize(("name", "forged"), forge())
-def test_forged_entries_change_nothing(name: str, forged: ProvenEntry) -> None:
+def test_forged_entries_change_nothing(name: str, forged: EntryWithProof) -> None:
     held = make_replica()
     root = held.get_root()
     with pytest.raises(InvalidBytes):

@@ -19,7 +19,7 @@ from hypothesis.stateful import (
 from crdt import log, replica
 from crdt.antientropy import AntiEntropy
 from crdt.heads import check_fork
-from crdt.replica import Change, ProvenEntry, Replica
+from crdt.replica import EntryWithProof, MergeEffect, Replica
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from protocols.router import decode_frame, encode_frame
@@ -56,14 +56,14 @@ class Logs(RuleBasedStateMachine):
             for other in range(REPLICAS):
                 if other != i:
                     node.add_peer(bytes([other]))
-        self.written: list[ProvenEntry] = []
-        self.tips: dict[bytes, ProvenEntry] = {}
+        self.written: list[EntryWithProof] = []
+        self.tips: dict[bytes, EntryWithProof] = {}
         self.forks: dict[bytes, int] = {}
         self.proofs: list[bytes] = []
         self.frozen: dict[tuple[int, bytes], int] = {}
         self.queue: list[tuple[int, int, bytes]] = []
 
-    def fold(self, index: int, change: Change) -> None:
+    def fold(self, index: int, change: MergeEffect) -> None:
         """What a view of this replica has been told, as hashes by author."""
         for proven in change.entries:
             header = proven.entry.header
@@ -74,7 +74,9 @@ class Logs(RuleBasedStateMachine):
             held = self.replicas[index].iterate(author)
             self.folded[index][author] = [entry.header.hash() for entry in held]
 
-    def write(self, key: PrivateKey | None, base: ProvenEntry | None, salt: bytes) -> ProvenEntry:
+    def write(
+        self, key: PrivateKey | None, base: EntryWithProof | None, salt: bytes
+    ) -> EntryWithProof:
         position = base.entry.header.position + 1 if base else 0
         previous = base.entry.header.hash() if base else log.GENESIS_PREVIOUS
         entry = log.append(get_id(key), position, previous, position, [b"%d" % position + salt])
@@ -155,10 +157,10 @@ class Logs(RuleBasedStateMachine):
                     assert fork.position <= before
                     self.frozen[which, author] = fork.position
 
-    def give(self, which: int, proven: ProvenEntry) -> None:
+    def give(self, which: int, proven: EntryWithProof) -> None:
         self.fold(which, self.replicas[which].merge(proven))
 
-    def refuse(self, which: int, forged: ProvenEntry) -> None:
+    def refuse(self, which: int, forged: EntryWithProof) -> None:
         held = self.replicas[which]
         fork = held.get_fork(forged.entry.header.author)
         if fork is not None and fork.position <= forged.entry.header.position:

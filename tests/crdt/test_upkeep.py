@@ -9,7 +9,7 @@ from crdt import log, replica, upkeep
 from crdt.directory import Directory
 from crdt.exchange import CarriedEntry, LogEntries
 from crdt.items import Begin, Card, Data, WorkReceipt, encode_item
-from crdt.replica import Change, ProvenEntry, Replica, ReplicaFull
+from crdt.replica import EntryWithProof, MergeEffect, Replica, ReplicaFull
 from identity import schema
 from identity.errors import InvalidBytes
 from tests.crdt.logs import KEYS, make_chain, make_replica, prove
@@ -26,7 +26,7 @@ class Reader:
     def __init__(self) -> None:
         self.replica, self.directory = make_replica(), Directory()
 
-    def take(self, change: Change) -> Change:
+    def take(self, change: MergeEffect) -> MergeEffect:
         list(self.directory.follow(self.replica, change))
         return change
 
@@ -36,14 +36,14 @@ class Reader:
 
 
 class Writer(Reader):
-    def write(self, *items: bytes) -> ProvenEntry:
+    def write(self, *items: bytes) -> EntryWithProof:
         position = self.replica.get_count(ME)
         entry = log.append(ME, position, self.replica.get_head(ME), position, items)
         proven = prove(entry, KEY)
         self.take(self.replica.merge(proven))
         return proven
 
-    def shorten(self) -> list[ProvenEntry]:
+    def shorten(self) -> list[EntryWithProof]:
         done = []
         while items := upkeep.plan_begin(self.replica, self.directory, ME):
             done.append(self.write(*items))
@@ -178,7 +178,7 @@ def test_earlier_releases_read_the_log_as_long_as_they_keep_up(
     assert read.entries[0].entry == begin.entry
 
 
-def make_shortened(count: int, begin: int) -> tuple[Writer, list[ProvenEntry]]:
+def make_shortened(count: int, begin: int) -> tuple[Writer, list[EntryWithProof]]:
     writer = Writer()
     written = [writer.write(encode_item(Data("n", f"{n}", b"value"))) for n in range(count)]
     return writer, [*written, writer.write(encode_item(Begin(begin)))]
@@ -215,10 +215,10 @@ def test_two_branches_behind_a_beginning_prove_a_fork() -> None:
 def test_nobody_is_led_astray_by_a_beginning() -> None:
     writer, written = make_shortened(6, 4)
     held = Replica(writer.replica._prover)
-    unsigned = ProvenEntry(written[6].entry, written[5].proof)
+    unsigned = EntryWithProof(written[6].entry, written[5].proof)
     with pytest.raises(InvalidBytes):
         held.merge_begin(unsigned)
-    assert held.merge_begin(written[5]) == Change()  # says no beginning
+    assert held.merge_begin(written[5]) == MergeEffect()  # says no beginning
     far = prove(log.append(ME, 1 << 62, bytes(31) + b"x", 0, [encode_item(Begin(1 << 62))]), KEY)
     with pytest.raises(InvalidBytes):
         held.merge_begin(far)
@@ -246,7 +246,7 @@ class Crowd(World):
 def test_whatever_an_author_lets_go_all_read_the_same(seed: int, forks: float) -> None:
     """Also one that lets go what it has not said again, and one that forks anywhere."""
     crowd = Crowd(seed)
-    chance, tips = crowd.random, list[ProvenEntry | None]([None])
+    chance, tips = crowd.random, list[EntryWithProof | None]([None])
     for step in range(60):
         branch = chance.randrange(len(tips))
         base = tips[branch]

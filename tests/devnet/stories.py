@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from crdt.facts import AnyFact, Verification
-from devnet.history import History, HistoryEntry, Ordered
+from devnet.history import BatchOperation, CommitteeHistory, HistoryEntry
 from protocols.ledger.state import OrderedOperation
 from tests.ledger.rules.world import World, digest
 
@@ -23,8 +23,8 @@ class Recorder(World):
         self.entries: list[HistoryEntry] = []
         self._record(digest("genesis"), (), self.state.genesis_facts())
 
-    def tell(self, node: str = "node-1") -> History:
-        return History(node, self.committee.id, tuple(self.entries))
+    def tell(self, node: str = "node-1") -> CommitteeHistory:
+        return CommitteeHistory(node, self.committee.id, tuple(self.entries))
 
     def run(self, *operations: OrderedOperation, wait_ms: int = 0) -> tuple[AnyFact, ...]:
         facts = super().run(*operations, wait_ms=wait_ms)
@@ -34,7 +34,7 @@ class Recorder(World):
     def _record(
         self, batch: bytes, operations: tuple[OrderedOperation, ...], facts: tuple[AnyFact, ...]
     ) -> None:
-        ordered = tuple(Ordered(o.digest, o.signer, o.operation.nonce) for o in operations)
+        ordered = tuple(BatchOperation(o.digest, o.signer, o.operation.nonce) for o in operations)
         head = hashlib.sha256(b"head" + batch).digest()
         entry = HistoryEntry(self.state.position, batch, head, self.time_ms, ordered, facts)
         self.entries.append(entry)
@@ -51,7 +51,7 @@ def record() -> Recorder:
     return world
 
 
-def tell(node: str = "node-1") -> History:
+def tell(node: str = "node-1") -> CommitteeHistory:
     return record().tell(node)
 
 
@@ -59,7 +59,9 @@ def get_liar() -> bytes:
     return record().keys[LIAR]
 
 
-def bend(history: History, change: Callable[[AnyFact], AnyFact | list[AnyFact] | None]) -> History:
+def bend(
+    history: CommitteeHistory, change: Callable[[AnyFact], AnyFact | list[AnyFact] | None]
+) -> CommitteeHistory:
     """The history with each fact replaced by what `change` says: a fact, several, or None."""
     entries = []
     for entry in history.entries:

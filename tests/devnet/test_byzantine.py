@@ -8,12 +8,12 @@ import pytest
 
 from devnet.byzantine import bid_dropper, copier, headlines, silent, slow_leader
 from node.pbft.driver import Driver
-from protocols.agents.findings import Failure, Output
+from protocols.agents.findings import HeldOutput, RunFailure
 from protocols.ledger.operations.operation import BidCommitment, CommitBids
-from protocols.ledger.task_model import Work
+from protocols.ledger.task_model import CommittedWork
 from protocols.messages import FetchBatches, Votes
 from protocols.pbft.core import Core
-from protocols.pbft.pool import Pool
+from protocols.pbft.pool import RequestPool
 from protocols.pbft.view_change import TIMEOUT_MS
 from protocols.step import Send
 from tests.ledger.rules.world import World as Economy
@@ -59,7 +59,7 @@ def test_a_dropped_bid_counts_all_the_same(monkeypatch):
     victim = world.nodes[3].key.public
     pool = world.nodes[0].core.pool
     monkeypatch.setattr(
-        pool, "_get_next", MethodType(bid_dropper.drop_bids(Pool._get_next, victim), pool)
+        pool, "_get_next", MethodType(bid_dropper.drop_bids(RequestPool._get_next, victim), pool)
     )
     world.submit_body(3, BID)
     world.submit_body(2, BID)
@@ -74,10 +74,20 @@ def test_a_dropped_bid_counts_all_the_same(monkeypatch):
 @pytest.mark.parametrize(
     ("works", "seen"),
     [
-        ([Work(b"seal")], copier.CopiedSeal("copied", b"seal")),
-        ([Work(None)], Failure("unseen")),
-        ([Work(b"seal"), Work(b"other", b"lie", 3), Work(b"x", b"truth", 5)], Output(b"lie", 3)),
-        ([Work(b"o", b"lie", 3), *[Work(b"x", b"truth", 5)] * 2], Output(b"truth", 5)),
+        ([CommittedWork(b"seal")], copier.CopiedSeal("copied", b"seal")),
+        ([CommittedWork(None)], RunFailure("unseen")),
+        (
+            [
+                CommittedWork(b"seal"),
+                CommittedWork(b"other", b"lie", 3),
+                CommittedWork(b"x", b"truth", 5),
+            ],
+            HeldOutput(b"lie", 3),
+        ),
+        (
+            [CommittedWork(b"o", b"lie", 3), *[CommittedWork(b"x", b"truth", 5)] * 2],
+            HeldOutput(b"truth", 5),
+        ),
     ],
 )
 def test_a_copier_sees_what_was_opened_or_seals_alone(works, seen):

@@ -11,11 +11,11 @@ import pytest
 
 from devnet.chaos import orders
 from devnet.chaos.chance import draw_plan
-from devnet.chaos.plan import Plan, read_plan
+from devnet.chaos.plan import ChaosPlan, read_plan
 from devnet.chaos.table import PLANS
 from devnet.chaos.wires import CALM, Weather, Wires, damage, draw_wait_s
 from devnet.manifest import choose_ports
-from devnet.pace import Pace
+from devnet.pace import DevnetPace
 from node.problem import Problem
 
 PLAN = """
@@ -80,7 +80,7 @@ def test_plans_by_chance_leave_a_quorum():
             assert len(fault.nodes) <= (plan.nodes - 1) // 3
             ends = fault.at_s + fault.for_s
         assert plan == draw_plan(plan.seed)
-        assert isinstance(plan, Plan)
+        assert isinstance(plan, ChaosPlan)
 
 
 def test_a_fault_comes_again_until_its_last_time():
@@ -93,7 +93,7 @@ def test_a_fault_comes_again_until_its_last_time():
 
 def read_faults(**more):
     fault = {"what": "kill", "nodes": (2,), "at_s": 1.0} | more
-    return msgspec.convert({"faults": [fault]}, Plan).faults
+    return msgspec.convert({"faults": [fault]}, ChaosPlan).faults
 
 
 def test_orders_say_what_befalls_whom():
@@ -107,7 +107,7 @@ def test_orders_say_what_befalls_whom():
 
 
 def test_pace_tells_long_waits_and_a_wrong_time():
-    pace, now_ms = Pace(), time.time_ns() // 1_000_000
+    pace, now_ms = DevnetPace(), time.time_ns() // 1_000_000
     for wait_s in (1, 1, 3, 1):
         pace.note(wait_s)
     assert pace.longest_wait_s == 3

@@ -14,15 +14,15 @@ from devnet.experiments.attacks import (
     BOND_UNIT,
     SLOTS,
     TASKS,
-    Scenario,
+    AttackedTown,
+    AttackScenario,
     TooLong,
-    Town,
     get_control,
     list_scenarios,
 )
-from devnet.experiments.baselines import Rating, average, compute_local_trust, eigentrust
-from devnet.experiments.collusion import Run, run_scenario, spread, summarize
-from devnet.experiments.schemes import History, count_wins
+from devnet.experiments.baselines import PeerRating, average, compute_local_trust, eigentrust
+from devnet.experiments.collusion import CollusionRun, run_scenario, spread, summarize
+from devnet.experiments.schemes import RatingHistory, count_wins
 
 pytestmark = pytest.mark.full
 
@@ -33,8 +33,8 @@ EPOCHS = 2
 BY_NAME = {scenario.name: scenario for scenario in list_scenarios()}
 
 
-def rate(rater: bytes, subject: bytes, value: float, times: int = 1) -> list[Rating]:
-    return [Rating(rater, subject, value)] * times
+def rate(rater: bytes, subject: bytes, value: float, times: int = 1) -> list[PeerRating]:
+    return [PeerRating(rater, subject, value)] * times
 
 
 def test_the_average_is_the_mean_whoever_rates() -> None:
@@ -71,18 +71,20 @@ def test_a_spread_is_by_rank() -> None:
 
 
 @pytest.fixture(scope="module")
-def runs() -> dict[str, Run]:
+def runs() -> dict[str, CollusionRun]:
     """Every scenario once, with few honest agents."""
     return {name: run_scenario(each, 7, EPOCHS, HONEST) for name, each in BY_NAME.items()}
 
 
-def test_a_run_follows_from_its_seed(runs: dict[str, Run]) -> None:
+def test_a_run_follows_from_its_seed(runs: dict[str, CollusionRun]) -> None:
     scenario = BY_NAME["ring-40"]
     assert run_scenario(scenario, 7, EPOCHS, HONEST) == runs["ring-40"]
     assert run_scenario(scenario, 8, EPOCHS, HONEST) != runs["ring-40"]
 
 
-def test_agents_that_rate_each_other_gain_what_their_bonds_say(runs: dict[str, Run]) -> None:
+def test_agents_that_rate_each_other_gain_what_their_bonds_say(
+    runs: dict[str, CollusionRun],
+) -> None:
     """One plain agreement each in an epoch: their bonds cover it, so the bound changes nothing."""
     ring, control = runs["ring-40"], runs["control-40"]
     assert ring.sybils["product"][-1] - control.sybils["product"][-1] > 0.3 * PPM
@@ -90,7 +92,7 @@ def test_agents_that_rate_each_other_gain_what_their_bonds_say(runs: dict[str, R
     assert ring.spent > 0 == control.spent
 
 
-def test_a_rater_without_a_bond_moves_no_score(runs: dict[str, Run]) -> None:
+def test_a_rater_without_a_bond_moves_no_score(runs: dict[str, CollusionRun]) -> None:
     wash, control = runs["wash-0"], runs["control-40"]
     assert wash.sybils["product"][-1] < control.sybils["product"][-1] + 0.01 * PPM
     assert wash.sybils["unweighted"][-1] > control.sybils["unweighted"][-1] + 0.3 * PPM
@@ -100,14 +102,14 @@ def test_a_rater_without_a_bond_moves_no_score(runs: dict[str, Run]) -> None:
     assert lost["product"] < 0.05 * PPM < 0.1 * PPM < min(lost["unweighted"], lost["average"])
 
 
-def test_a_larger_bond_buys_more(runs: dict[str, Run]) -> None:
+def test_a_larger_bond_buys_more(runs: dict[str, CollusionRun]) -> None:
     gains = [runs[f"wash-{bond}"].sybils["product"][-1] for bond in (0, 10, 40)]
     assert gains == sorted(set(gains))
     honest = [runs[f"slander-{bond}"].honest["product"][-1] for bond in (0, 10, 40)]
     assert honest == sorted(set(honest), reverse=True)
 
 
-def test_a_whitewasher_bonds_more(runs: dict[str, Run]) -> None:
+def test_a_whitewasher_bonds_more(runs: dict[str, CollusionRun]) -> None:
     white, control = runs["whitewash"], runs["control-careless"]
     assert white.bonded > control.bonded
 
@@ -127,13 +129,13 @@ def test_a_new_name_gains_by_its_next_good_work_alone() -> None:
     assert fresh.score_ppm(B) == PPM // 2
 
 
-def test_snapshots_without_a_distance_are_bought(runs: dict[str, Run]) -> None:
+def test_snapshots_without_a_distance_are_bought(runs: dict[str, CollusionRun]) -> None:
     assert runs["slander-0"].snapshots == EPOCHS < runs["hasty-slander-0"].snapshots
 
 
 def test_the_masses_of_a_wash_are_its_allowance() -> None:
     """Ten bonds for 40 agreements: a quarter of each counts, whichever agent won it."""
-    town = Town(replace(BY_NAME["wash-10"], failures=0.0), 3, honest=HONEST)
+    town = AttackedTown(replace(BY_NAME["wash-10"], failures=0.0), 3, honest=HONEST)
     washed = town.attack()
     town.end_epoch(washed)
     rated = [fact for fact in washed.facts if isinstance(fact, Settled)]
@@ -147,9 +149,9 @@ def test_the_masses_of_a_wash_are_its_allowance() -> None:
 
 def test_wins_are_the_committees_own() -> None:
     """With the scores that ordered code reads the recomputed auctions have the real winners."""
-    town = Town(BY_NAME["ring-40"], 5, honest=HONEST)
+    town = AttackedTown(BY_NAME["ring-40"], 5, honest=HONEST)
     for _ in range(2):
-        history = History()
+        history = RatingHistory()
         history.add(town.population.facts, ())
         scores = {score.agent: score.score_ppm for score in town.reputation.scores()}
         worked = town.work()
@@ -162,7 +164,7 @@ def test_wins_are_the_committees_own() -> None:
 
 def test_a_whitewasher_runs_out_of_names(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("devnet.experiments.attacks.REPLACED_MAX", 0)
-    town = Town(Scenario("whitewash", "whitewash", failures=1.0), 1, honest=HONEST)
+    town = AttackedTown(AttackScenario("whitewash", "whitewash", failures=1.0), 1, honest=HONEST)
     worked = town.work()
     while not any(winner in town.attackers for winner in worked.winners):
         worked = town.work()
@@ -170,7 +172,7 @@ def test_a_whitewasher_runs_out_of_names(monkeypatch: pytest.MonkeyPatch) -> Non
         town.end_epoch(worked)
 
 
-def test_results_compare_with_the_control_of_the_same_seed(runs: dict[str, Run]) -> None:
+def test_results_compare_with_the_control_of_the_same_seed(runs: dict[str, CollusionRun]) -> None:
     results = {(each.scenario, each.scheme): each for each in summarize(list(runs.values()))}
     assert {name for name, _ in results} == set(BY_NAME)
     for scenario in BY_NAME.values():
@@ -183,7 +185,7 @@ def test_results_compare_with_the_control_of_the_same_seed(runs: dict[str, Run])
 
 
 def test_the_plot_is_the_same_each_time(
-    tmp_path: Path, runs: dict[str, Run], capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, runs: dict[str, CollusionRun], capsys: pytest.CaptureFixture[str]
 ) -> None:
     done = msgspec.json.encode({"runs": list(runs.values())})
     (tmp_path / "runs.json").write_bytes(done)

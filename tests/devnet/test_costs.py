@@ -8,7 +8,7 @@ from crdt import facts
 from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from devnet import invariants
 from devnet.byzantine import costs
-from protocols.extras.plan_auctions import Trader
+from protocols.extras.plan_auctions import AuctionTrader
 from protocols.ledger.operations.auctions import (
     CommitAuctionBid,
     OpenAuction,
@@ -41,7 +41,7 @@ def sell(world, seller, offers):
     )
     auction = world.run(world.sign(seller, OpenAuction(terms)))[0].auction
     says = {name: (BundleBid(b"\0", price),) for name, price in offers.items()}
-    traders = {name: Trader(world.committee, world.keys[name], b"secret") for name in offers}
+    traders = {name: AuctionTrader(world.committee, world.keys[name], b"secret") for name in offers}
     for name, bundles in says.items():
         seal = traders[name].compute_seal(auction, bundles)
         world.run(world.sign(name, CommitAuctionBid(auction, seal)))

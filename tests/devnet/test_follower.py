@@ -3,11 +3,11 @@
 from queue import SimpleQueue
 from unittest.mock import Mock
 
-from devnet.follower import Follower
+from devnet.follower import LogPoller
 
 
 def test_a_restart_counts_although_no_request_has_failed():
-    follower, node = Follower(1, Mock(), SimpleQueue(), detailed=False), Mock()
+    follower, node = LogPoller(1, Mock(), SimpleQueue(), detailed=False), Mock()
     for uptime_s, frames in ((20, 5), (21, 7), (0.5, 2), (1.5, 3)):
         node.status.return_value = Mock(uptime_s=uptime_s, position=0, state_root="", rss_bytes=0)
         node.peers.return_value = Mock(peers=[Mock(frames_out=frames)])

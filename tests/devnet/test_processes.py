@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from devnet import processes
-from devnet.processes import Interrupted, NodeProcess
+from devnet.processes import DevnetInterrupted, NodeProcess
 from tests.waiting import wait_until
 
 WAIT_S_MAX = 20.0
@@ -75,7 +75,7 @@ def test_a_killed_node_starts_again_in_the_same_log(tmp_path):
 def test_signals_become_interrupted_and_handlers_are_restored():
     before = signal.getsignal(signal.SIGTERM)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        with processes.raise_on_signals(), pytest.raises(Interrupted):
+        with processes.raise_on_signals(), pytest.raises(DevnetInterrupted):
             signal.raise_signal(number)
     assert signal.getsignal(signal.SIGTERM) == before
 

@@ -9,33 +9,35 @@ import pytest
 
 from devnet.processes import raise_on_signals
 from devnet.soak import changes
-from devnet.soak.conductor import Conductor
+from devnet.soak.conductor import SoakConductor
 from devnet.soak.fines import EXPLAINED_MS, list_unexplained
-from devnet.soak.growth import Growth, Reading, _add_up
+from devnet.soak.growth import ResourceGrowth, ResourceReading, _add_up
 from devnet.soak.skills import judge, rhyme, turn
-from devnet.soak.tally import Tally
+from devnet.soak.tally import ChoreTally
 
 MIB = 1 << 20
 
 
 def read(memory, votes=0):
-    return Reading(memory=memory, open_files=9, ledger=0, votes=votes, blobs=0, other=0)
+    return ResourceReading(memory=memory, open_files=9, ledger=0, votes=votes, blobs=0, other=0)
 
 
 def test_growth_counts_from_when_caches_are_full():
     filling = [read(10 * MIB), read(100 * MIB), read(105 * MIB), read(110 * MIB)]
-    assert Growth(filling).list_findings() == []
+    assert ResourceGrowth(filling).list_findings() == []
     leaking = [*filling, read(200 * MIB, votes=1 << 30)]
-    memory, votes = Growth(leaking).list_findings()
+    memory, votes = ResourceGrowth(leaking).list_findings()
     assert memory == "memory grew from 100 to 200 MiB"
     assert votes == "the vote log has 1024 MiB"
-    hoarding = [*filling, Reading(110 * MIB, 9, 0, 0, 0, other=0, files=96 * MIB)]
-    assert Growth(hoarding).list_findings() == ["the store of files has 96 MiB"]
+    hoarding = [*filling, ResourceReading(110 * MIB, 9, 0, 0, 0, other=0, files=96 * MIB)]
+    assert ResourceGrowth(hoarding).list_findings() == ["the store of files has 96 MiB"]
 
 
 def test_leaked_files_are_told_from_those_of_sandboxes_that_come_and_go():
     def judge_counts(counts):
-        return Growth([Reading(MIB, count, 0, 0, 0, 0) for count in counts]).list_findings()
+        return ResourceGrowth(
+            [ResourceReading(MIB, count, 0, 0, 0, 0) for count in counts]
+        ).list_findings()
 
     swinging = [40 + 13 * (number % 7) for number in range(237)]
     assert judge_counts(swinging) == []
@@ -63,7 +65,7 @@ def test_a_judge_tells_a_rhyme_from_another_text():
 
 
 def test_a_chore_that_never_succeeds_counts_its_refusals():
-    tally = Tally()
+    tally = ChoreTally()
     tally.begin("pay")
     tally.refuse("pay", "not-running")
     ((name, count),) = tally.list_counts()
@@ -73,7 +75,7 @@ def test_a_chore_that_never_succeeds_counts_its_refusals():
 def test_a_chore_that_stands_still_until_the_end_is_seen(monkeypatch):
     now_s = [100.0]
     monkeypatch.setattr("devnet.soak.tally.time.monotonic", lambda: now_s[0])
-    tally = Tally()
+    tally = ChoreTally()
     tally.begin("pay")
     tally.succeed("pay")
     now_s[0] += 700
@@ -109,7 +111,7 @@ def test_a_minute_of_everything_until_interrupted(tmp_path, monkeypatch):
 
     earlier_threads = set(threading.enumerate())  # other tests of this process have left them
     with raise_on_signals():
-        outcome = Conductor(tmp_path, 1, interrupt_after_the_start).run(3_600)
+        outcome = SoakConductor(tmp_path, 1, interrupt_after_the_start).run(3_600)
     assert outcome.findings == ()
     assert outcome.seconds < 1_800
     assert outcome.chores["pay"]["done"] > 0

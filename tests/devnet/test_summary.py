@@ -11,10 +11,10 @@ from devnet import roles
 from devnet.command_report import CommandReport
 from devnet.phases import compute_percentile, measure_phases
 from devnet.summary import (
+    DevnetSummary,
     Observed,
     Restarted,
     Seconds,
-    Summary,
     render_ending,
     render_summary,
     summarise,
@@ -73,7 +73,7 @@ def test_a_good_run():
     assert summary.operations == sum(len(entry.operations) for entry in record().entries)
     assert sum(summary.grades.values()) == 3
     assert summary.phases["total"].count == 3
-    decoded = msgspec.json.decode(msgspec.json.encode(summary), type=Summary)
+    decoded = msgspec.json.decode(msgspec.json.encode(summary), type=DevnetSummary)
     assert decoded == summary
 
 

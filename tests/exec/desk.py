@@ -15,9 +15,9 @@ from econode.exec.describe.options import Options
 from econode.exec.folders.baseline import load_baseline, note_delivered
 from econode.exec.folders.inheriting import list_predecessors, load_start, note_left
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.judging import DeliveredRun
 from econode.exec.folders.receiving.undoing import undo
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.manifest import list_keys
 from econode.exec.formats.messages import Outcome
 from econode.exec.inputs.inherited import list_commands
@@ -33,7 +33,7 @@ from tests.exec.trips import Trip
 
 
 @dataclass
-class Job:
+class DeskJob:
     """What the node shows of a job, and what its seller has."""
 
     id: str
@@ -127,11 +127,11 @@ class Desk:
         self.job = self.short_id = f"j{len(self.jobs)}"
         seller = SELLERS[avoided == SELLERS[0]]
         command = None if order.each else SimpleNamespace(seller=seller)
-        job = self.jobs[self.job] = Job(self.job, seller, command, commands=[(order.argv, {})])
+        job = self.jobs[self.job] = DeskJob(self.job, seller, command, commands=[(order.argv, {})])
         given = {"each": order.each, "has_columns": order.has_columns, "resumes": order.resumes}
         given["after_edit"] = order.after_edit if order.resumes else None
         options = Options(argv=order.argv, is_detached=True, after=after, **given)
-        consent = Consent(bytes(self.folder), [])
+        consent = FolderConsent(bytes(self.folder), [])
         status, open_project = SimpleNamespace(note_total=lambda _: None), self.trip.open_project
         if order.each:
             with closing(Sweep(options, self, consent, status, open_project, None)) as sweep:
@@ -184,7 +184,7 @@ class Desk:
             return
         runs = [self.describe_run(job, *result) for result in job.results]
         if job.command:
-            run = Run(job.id, job.seller, False, load_start(project, job.id)[0])
+            run = DeliveredRun(job.id, job.seller, False, load_start(project, job.id)[0])
             runs[0].fetch(None, Delivery(project, run), None)
             note_left(project.history, job.id, runs[0].changes)
             note_delivered(project.history, job.id)

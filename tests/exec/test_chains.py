@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from econode.exec.folders.travelling import TravelFacts, TravelJudge, record_facts
-from econode.exec.formats.manifest import Entry, Kind, describe_version, make_key
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, describe_version, make_key
 from node.exec.folders.checkout import check_tree
 from protocols.exec.chains import lay_over, merge
 from tests.exec.trips import Trip
@@ -16,7 +16,7 @@ echo 'a: 1' >conf/a.yaml; echo x >lib/pyvenv.cfg; echo x >.env; echo x >old.pt""
 
 
 def make_file(path, text, modified_ns=0):
-    return Entry(path, Kind.FILE, make_key(text), 0o644, modified_ns)
+    return ManifestEntry(path, EntryKind.FILE, make_key(text), 0o644, modified_ns)
 
 
 def test_a_later_job_replaces_a_file_but_two_runs_of_one_job_conflict():
@@ -50,14 +50,17 @@ def test_any_changes_leave_a_valid_tree(seed):
 
     def draw():
         paths = {b"/".join(dice.choices([b"a", b"b"], k=dice.randint(1, 3))) for _ in range(6)}
-        return [Entry(path, dice.choice([Kind.FILE, Kind.FOLDER, Kind.DELETED])) for path in paths]
+        return [
+            ManifestEntry(path, dice.choice([EntryKind.FILE, EntryKind.FOLDER, EntryKind.DELETED]))
+            for path in paths
+        ]
 
     base = lay_over({}, draw())
     changes = draw()
     entries = lay_over(base, changes)
     check_tree(entries)
-    deleted = {x.path for x in changes if x.kind is Kind.DELETED}
-    assert all(entries[path].kind is Kind.FOLDER for path in deleted & entries.keys())
+    deleted = {x.path for x in changes if x.kind is EntryKind.DELETED}
+    assert all(entries[path].kind is EntryKind.FOLDER for path in deleted & entries.keys())
 
 
 @pytest.mark.parametrize(
@@ -88,7 +91,7 @@ def test_just_the_changes_travel_that_would_arrive_unasked(tmp_path, script, tra
     changes = trip.collect(script)
 
     def may_travel(entry):
-        content = trip.there / entry.path.decode() if entry.kind is Kind.FILE else None
+        content = trip.there / entry.path.decode() if entry.kind is EntryKind.FILE else None
         return judge.may_travel(entry, content, "bob", is_trusted=False)
 
     assert all(map(may_travel, changes)) == travels

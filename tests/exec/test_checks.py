@@ -20,15 +20,15 @@ import pytest
 from msgspec.structs import replace
 
 from econode.exec.checks import texts, witnesses
-from econode.exec.checks.comparison import Comparer, Result
+from econode.exec.checks.comparison import CommandComparer, WitnessResult
 from econode.exec.checks.conclusion import describe
-from econode.exec.checks.vote import Finding, Vote
-from econode.exec.checks.witnesses import Runner, collect_result, make_output
-from econode.exec.folders.baseline import Baseline, Terms
+from econode.exec.checks.vote import VoteFinding, WitnessVote
+from econode.exec.checks.witnesses import WitnessRunner, collect_result, make_output
+from econode.exec.folders.baseline import Baseline, JobCircumstances
 from econode.exec.folders.chunking import cut_bytes
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.exec.formats.messages import STDOUT, Collected, Conditions, Outcome
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.exec.run.remote_command import RemoteCommand
 from econode.problem import Problem
 from node.exec.folders.listing_order import digest_listing_order
@@ -57,7 +57,7 @@ class Machine:
         entries, chunks = [], {}
         for name, data in sorted(files.items()):
             recipe, own = cut_bytes(data.encode() if isinstance(data, str) else data)
-            entries.append(Entry(name.encode(), Kind.FILE, recipe, 0o644))
+            entries.append(ManifestEntry(name.encode(), EntryKind.FILE, recipe, 0o644))
             chunks |= own
 
         def download(keys):
@@ -65,7 +65,7 @@ class Machine:
                 raise Problem("seller-failed", "it has no such files")
             yield from map(chunks.get, keys)
 
-        return Result(outcome, output, entries, download, None, None)
+        return WitnessResult(outcome, output, entries, download, None, None)
 
 
 @pytest.fixture
@@ -82,9 +82,9 @@ def vote(tmp_path):
                 (x for x in machines if x not in (*voting, *failed)), "there is nobody else"
             )
 
-        compare = Comparer(Baseline(Terms(), {}, {}), tmp_path).compare
+        compare = CommandComparer(Baseline(JobCircumstances(), {}, {}), tmp_path).compare
         variation = defaultdict(set) if variation is None else variation
-        ballot = Vote(compare, lambda some: [x.run() for x in some], recruit, variation)
+        ballot = WitnessVote(compare, lambda some: [x.run() for x in some], recruit, variation)
         return ballot.decide({machine: machine.run() for machine in machines[:2]})
 
     return decide
@@ -145,7 +145,7 @@ def test_one_altered_number_is_outvoted_unless_it_is_within_the_tolerance(vote, 
                 assert (verdict.loser.name, is_blamed(verdict)) == ("ab"[position], True)
                 assert verdict.winner is not verdict.loser
             else:
-                assert verdict.finding in (Finding.AGREE, Finding.AGREE_IN_PART)
+                assert verdict.finding in (VoteFinding.AGREE, VoteFinding.AGREE_IN_PART)
                 assert not verdict.varying
                 assert not any(part.weight for part in verdict.excused)
 
@@ -167,7 +167,7 @@ def test_any_other_lie_is_outvoted(vote, lie):
         return {"": "sum 1000000\n", "a.bin": b"\0\1"}
 
     assert is_blamed(vote(lambda: lie, honest, honest))
-    assert vote(lambda: lie, honest).finding is Finding.DIFFER
+    assert vote(lambda: lie, honest).finding is VoteFinding.DIFFER
 
 
 def test_a_liar_cannot_excuse_its_number_by_varying_it(vote):
@@ -184,7 +184,7 @@ def test_a_liar_cannot_excuse_its_number_by_varying_it(vote):
         assert (verdict.loser.program, is_blamed(verdict)) == (liar, True)
     for programs in ((liar, honest), (honest, liar)):
         verdict = vote(*programs)
-        assert (verdict.finding, verdict.winner) == (Finding.DIFFER, None)
+        assert (verdict.finding, verdict.winner) == (VoteFinding.DIFFER, None)
 
 
 def test_a_seller_that_lies_only_once_is_outvoted(vote):
@@ -194,7 +194,7 @@ def test_a_seller_that_lies_only_once_is_outvoted(vote):
 
 def test_two_machines_of_one_owner_are_no_majority(vote):
     twins = [Machine(lambda: "sum 43", owner="mallory") for _ in range(2)]
-    assert vote(twins[0], lambda: "sum 42", twins[1]).finding is Finding.DIFFER
+    assert vote(twins[0], lambda: "sum 42", twins[1]).finding is VoteFinding.DIFFER
 
 
 def test_varying_parts_are_named_and_need_no_third_seller(vote):
@@ -206,17 +206,17 @@ def test_varying_parts_are_named_and_need_no_third_seller(vote):
         return {"": log, f"runs/2027-01-04_{now}/loss.csv": "1,0.5\n"}
 
     verdict = vote(program, program, spare := Machine(program))
-    assert (verdict.finding, spare.runs) == (Finding.AGREE_IN_PART, 0)
+    assert (verdict.finding, spare.runs) == (VoteFinding.AGREE_IN_PART, 0)
     assert [x.name[:13] for x in verdict.varying] == ["line 3 of sta", "the name of r"]
 
 
 def test_an_unseeded_generator_blames_nobody(vote):
     dice = random.Random(2)
     programs = {
-        lambda: f"{dice.random()}\n": {Finding.UNCHECKED},
-        lambda: {"w.bin": b"\0" + dice.randbytes(900), "": "rows 7"}: {Finding.UNCHECKED},
-        lambda: f"rows 7, first {dice.random()}": {Finding.AGREE_IN_PART},
-        lambda: f"die {dice.randint(1, 6)}": {Finding.AGREE, Finding.UNCHECKED},
+        lambda: f"{dice.random()}\n": {VoteFinding.UNCHECKED},
+        lambda: {"w.bin": b"\0" + dice.randbytes(900), "": "rows 7"}: {VoteFinding.UNCHECKED},
+        lambda: f"rows 7, first {dice.random()}": {VoteFinding.AGREE_IN_PART},
+        lambda: f"die {dice.randint(1, 6)}": {VoteFinding.AGREE, VoteFinding.UNCHECKED},
     }
     for program, findings in programs.items():
         assert {vote(program, program, program).finding for _ in range(20)} <= findings
@@ -232,7 +232,7 @@ def test_a_steady_timing_in_a_log_is_excused_and_called_so(vote, name, text):
     slow, fast = (lambda x=x: {name: text.format(x) + "\nsum 42\n"} for x in (3, 2))
     verdict = vote(slow, fast)
     assert (verdict.finding, verdict.varying, len(verdict.excused)) == (
-        Finding.AGREE_IN_PART,
+        VoteFinding.AGREE_IN_PART,
         [],
         1,
     )
@@ -260,10 +260,10 @@ def test_a_steady_timing_in_a_log_is_excused_and_called_so(vote, name, text):
 def test_a_timing_that_may_be_a_result_is_not_excused_and_blames_nobody(vote, name, text):
     odd, usual = (lambda x=x: {name: text.format(x)} for x in (3, 2))
     verdict = vote(odd, usual)
-    assert verdict.finding is Finding.DIFFER
+    assert verdict.finding is VoteFinding.DIFFER
     assert "looks like a timing or a date" in describe(verdict)
     verdict = vote(odd, usual, usual)
-    assert (verdict.finding, verdict.winner.program) == (Finding.OUTVOTED, usual)
+    assert (verdict.finding, verdict.winner.program) == (VoteFinding.OUTVOTED, usual)
     assert "looks like a timing" in verdict.excuse
 
 
@@ -277,7 +277,7 @@ def test_a_timing_that_may_be_a_result_is_not_excused_and_blames_nobody(vote, na
 )
 def test_a_number_beside_a_word_of_time_is_no_timing(vote, text):
     wrong, right = (lambda x=x: text.format(x) for x in (9.75, 5.25))
-    assert vote(wrong, right).finding is Finding.DIFFER
+    assert vote(wrong, right).finding is VoteFinding.DIFFER
     assert is_blamed(vote(wrong, right, right))
 
 
@@ -286,16 +286,16 @@ def test_a_date_in_a_name_excuses_no_other_number(vote):
         return lambda: {name: "sum 42"}
 
     usual = program("2027-01-04/best-3.txt")
-    assert vote(program("2027-01-05/best-3.txt"), usual).finding is Finding.AGREE_IN_PART
-    assert vote(program("2027-01-04/best-7.txt"), usual).finding is Finding.DIFFER
+    assert vote(program("2027-01-05/best-3.txt"), usual).finding is VoteFinding.AGREE_IN_PART
+    assert vote(program("2027-01-04/best-7.txt"), usual).finding is VoteFinding.DIFFER
 
 
 @pytest.mark.parametrize(
     ("name", "text", "finding"),
     [
-        ("", "took {} s", Finding.UNCHECKED),
-        ("", "a cat\ntook {} s", Finding.AGREE_IN_PART),
-        ("metrics.json", '{{"loss": 0.5, "elapsed": {}}}', Finding.AGREE_IN_PART),
+        ("", "took {} s", VoteFinding.UNCHECKED),
+        ("", "a cat\ntook {} s", VoteFinding.AGREE_IN_PART),
+        ("metrics.json", '{{"loss": 0.5, "elapsed": {}}}', VoteFinding.AGREE_IN_PART),
     ],
 )
 def test_a_timing_that_has_varied_confirms_nothing_by_itself(vote, name, text, finding):
@@ -312,7 +312,7 @@ def test_another_input_of_a_sweep_excuses_only_a_timing(vote):
     verdict = vote(*machines, variation=variation)
     assert (verdict.varying, len(verdict.excused), machines[0].runs) == ([], 1, 1)
     programs = (lambda x=x: f"rows 7\nsum {x}\ntook 2 s" for x in (1, 2))
-    assert vote(*programs, variation=variation).finding is Finding.DIFFER
+    assert vote(*programs, variation=variation).finding is VoteFinding.DIFFER
 
 
 def make_log(lengths, ending, name=""):
@@ -345,8 +345,8 @@ def test_a_logs_varying_length_excuses_no_other_line(vote, name, first, right, w
         return vote(*logs), logs
 
     verdict, _ = decide(right, (3, 4, 1))
-    assert (verdict.finding, verdict.excused) == (Finding.AGREE_IN_PART, [])
-    assert decide(wrong, (3, 4, 1))[0].finding is Finding.DIFFER
+    assert (verdict.finding, verdict.excused) == (VoteFinding.AGREE_IN_PART, [])
+    assert decide(wrong, (3, 4, 1))[0].finding is VoteFinding.DIFFER
     verdict, logs = decide(wrong, (3, 4, 1), (6, 2, 3))
     assert verdict.winner.program in logs[1:]
     assert not is_blamed(verdict)
@@ -354,7 +354,7 @@ def test_a_logs_varying_length_excuses_no_other_line(vote, name, first, right, w
 
 def test_the_last_line_of_a_very_long_log_is_compared(vote, monkeypatch):
     monkeypatch.setattr(texts, "_SHAPED_BYTES_MAX", 10)
-    for ending, finding in (("sum 42", Finding.AGREE_IN_PART), ("sum 43", Finding.DIFFER)):
+    for ending, finding in (("sum 42", VoteFinding.AGREE_IN_PART), ("sum 43", VoteFinding.DIFFER)):
         assert vote(make_log((2, 5), ending), make_log((3, 4), "sum 42")).finding is finding
 
 
@@ -401,7 +401,7 @@ def test_the_conditions_of_release_0_6_are_read():
 )
 def test_unequal_conditions_lose_the_vote_without_blame(vote, conditions, excuse):
     verdict = vote(Machine(lambda: "sum 43", **conditions), lambda: "sum 42", lambda: "sum 42")
-    assert (verdict.finding, verdict.loser.name) == (Finding.OUTVOTED, "a")
+    assert (verdict.finding, verdict.loser.name) == (VoteFinding.OUTVOTED, "a")
     assert excuse in verdict.excuse
 
 
@@ -418,15 +418,17 @@ def test_a_long_command_is_repeated_less_and_an_agreement_never(vote):
     assert is_blamed(vote(*machines))
     assert [machine.runs for machine in machines] == [3, 3, 3]
     machines = [Machine(lambda: "sum 42") for _ in range(3)]
-    assert vote(*machines).finding is Finding.AGREE
+    assert vote(*machines).finding is VoteFinding.AGREE
     assert [machine.runs for machine in machines] == [1, 1, 0]
 
 
 def test_a_witness_that_fails_is_replaced_or_named(vote):
-    assert vote(lambda: "7", lambda: None, lambda: "7").finding is Finding.AGREE
-    assert vote(lambda: None, lambda: None, lambda: "7", lambda: "7").finding is Finding.UNCHECKED
+    assert vote(lambda: "7", lambda: None, lambda: "7").finding is VoteFinding.AGREE
+    assert (
+        vote(lambda: None, lambda: None, lambda: "7", lambda: "7").finding is VoteFinding.UNCHECKED
+    )
     verdict = vote(lambda: "7", lambda: None)
-    assert (verdict.finding, verdict.obstacle) == (Finding.UNCHECKED, "it cannot be reached")
+    assert (verdict.finding, verdict.obstacle) == (VoteFinding.UNCHECKED, "it cannot be reached")
     once = iter(["sum 42", None])
     assert "repeat" in vote(lambda: "sum 43", lambda: next(once), lambda: "sum 42").excuse
 
@@ -436,7 +438,7 @@ def test_a_witness_that_fails_is_replaced_or_named(vote):
     [("k,0.50,", "k,,0.5"), ("p > 0.050", "p < 0.05"), ("rows 1000000", "rows 1000090.0")],
 )
 def test_another_spelling_of_a_number_hides_nothing(vote, right, wrong):
-    assert vote(lambda: wrong, lambda: right).finding is Finding.DIFFER
+    assert vote(lambda: wrong, lambda: right).finding is VoteFinding.DIFFER
 
 
 @pytest.mark.parametrize("protocol", [2, 4])
@@ -445,10 +447,10 @@ def test_a_time_key_in_a_pickle_is_not_excused_but_blames_nobody(vote, protocol)
         rows = [{"loss": 0.9, "time": 1.0}, {"loss": loss, "time": time}]
         return lambda: {"log.pkl": pickle.dumps(rows, protocol)}
 
-    assert vote(program(0.7, 5.0), program(0.7, 2.0)).finding is Finding.DIFFER
+    assert vote(program(0.7, 5.0), program(0.7, 2.0)).finding is VoteFinding.DIFFER
     assert "timing" in vote(program(0.7, 5.0), *[program(0.7, 2.0)] * 2).excuse
     assert is_blamed(vote(program(0.01, 5.0), *[program(0.7, 2.0)] * 2))
-    assert vote(program(0.7, "text"), program(0.7, 2.0)).finding is Finding.DIFFER
+    assert vote(program(0.7, "text"), program(0.7, 2.0)).finding is VoteFinding.DIFFER
 
 
 @pytest.mark.parametrize("run_ms", [9_000, 600_000])
@@ -463,7 +465,8 @@ def test_a_coin_in_a_longer_command_is_seldom_blamed(vote, run_ms):
 
 
 @pytest.mark.parametrize(
-    ("text", "finding"), [("best of 3: {}", Finding.AGREE_IN_PART), ("{}", Finding.UNCHECKED)]
+    ("text", "finding"),
+    [("best of 3: {}", VoteFinding.AGREE_IN_PART), ("{}", VoteFinding.UNCHECKED)],
 )
 def test_a_random_choice_is_not_confirmed_by_a_run_that_happens_to_agree(vote, text, finding):
     choices = (cycle(digits) for digits in ("123", "223", "132"))
@@ -476,7 +479,7 @@ def test_a_witness_that_withholds_a_file_is_dropped_and_doubted(vote):
     liar = Machine(lambda: {"sum.txt": "43"})
     liar.withholds = True
     verdict = vote(liar, *[lambda: {"sum.txt": "42"}] * 2)
-    assert (verdict.finding, verdict.doubted) == (Finding.AGREE, [liar])
+    assert (verdict.finding, verdict.doubted) == (VoteFinding.AGREE, [liar])
 
 
 def test_the_files_that_are_delivered_are_those_that_were_compared():
@@ -486,7 +489,7 @@ def test_the_files_that_are_delivered_are_those_that_were_compared():
         asked.append(request)
         return Collected(b"")
 
-    command = RemoteCommand(Seller(SimpleNamespace(display=None), "peer", "liar"))
+    command = RemoteCommand(SellerLink(SimpleNamespace(display=None), "peer", "liar"))
     command.seller.ask = ask
     result = collect_result(command, Outcome(0, changes=None), {})
     assert (command.list_changes(result.outcome), len(asked)) == ([], 1)
@@ -502,5 +505,5 @@ def test_a_witness_that_never_ends_is_given_up_only_while_the_line_is_up(monkeyp
     link = SimpleNamespace(call=lambda _: SimpleNamespace(bids=[Mock(obstacle=left.pop(0))]))
     cancelled = threading.Event()
     hanging = Mock(run=cancelled.wait, cancel=cancelled.set)
-    assert "far longer" in Runner(link, 1.0).run_all([hanging])[0]
+    assert "far longer" in WitnessRunner(link, 1.0).run_all([hanging])[0]
     assert (left, cancelled.is_set()) == ([], True)

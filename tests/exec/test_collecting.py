@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from econode.exec.folders.chunking import cut_bytes
 from econode.exec.formats import messages
-from econode.exec.formats.manifest import Entry, Kind, encode_manifest, split_keys
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, encode_manifest, split_keys
 from econode.exec.formats.messages import (
     LOG_HEAD,
     STDOUT,
@@ -47,7 +47,7 @@ class Seller:
         self.is_gone = self.is_away = False
         self.requests = []
         self.content, self.chunks = cut_bytes(os.urandom(1_000))
-        entries = [Entry(b"answer.csv", Kind.FILE, self.content)]
+        entries = [ManifestEntry(b"answer.csv", EntryKind.FILE, self.content)]
         self.changes, manifest = cut_bytes(encode_manifest(entries))
         self.chunks |= manifest
 
@@ -74,7 +74,13 @@ class Buyer:
         services = defaultdict(MagicMock, {Channel: self.seller, RunStore: RunStore(folder)})
         services[Sweeps] = SimpleNamespace(list_unfetched=list, find=lambda _: None)
         node = MagicMock(services=services, avoided=(), home=SimpleNamespace(path=folder))
-        kinds = service.Jobs, depot.Depot, CommandPurchases, collector.Collector, CommandResults
+        kinds = (
+            service.Jobs,
+            depot.Depot,
+            CommandPurchases,
+            collector.ResultCollector,
+            CommandResults,
+        )
         for kind in kinds:
             services[kind] = kind(node)
         self.jobs, self.depot, self.purchases, self.collector, self.http = map(services.get, kinds)

@@ -12,7 +12,7 @@ from econode.exec.environments.python_signs import has_sign_of_python
 from econode.exec.pack import renv_library
 from econode.exec.pack.dependencies import Destination, find_unrunnable, list_locks, pack_caches
 from econode.project.languages import list_cached
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from tests.exec.installed_projects import write_files
 from tests.exec.trips import Trip, read_tree
 
@@ -121,7 +121,7 @@ def test_compiled_parts_go_only_to_a_seller_that_runs_them(tmp_path, is_compiled
     if is_compiled:
         shutil.copy(shutil.which("ls"), trip.home / "node_modules/a/fast.node")
     trip.send(include=bytes(trip.home / "node_modules"))
-    obstacle = find_unrunnable(trip.job.shipment, Target("riscv64", (2, 99)))
+    obstacle = find_unrunnable(trip.job.shipment, TargetPlatform("riscv64", (2, 99)))
     assert ("node_modules/a/fast.node" in obstacle) == is_compiled == bool(obstacle)
 
 

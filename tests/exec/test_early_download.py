@@ -14,12 +14,12 @@ import trio.testing
 
 from econode.exec import transfer
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.judging import DeliveredRun
 from econode.exec.formats import messages
 from econode.exec.formats.manifest import count_bytes, split_keys
-from econode.exec.formats.messages import Chunks, Get, Outcome, Piece, Poll, Progress
+from econode.exec.formats.messages import Chunks, FilePiece, Get, Outcome, Poll, Progress
 from econode.exec.formats.states import RunState
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.remote_command import RemoteCommand
 from econode.problem import Problem
@@ -27,7 +27,7 @@ from econode.project.writing import PARTIAL_PREFIX
 from node.exec.channel import Channel
 from node.exec.queue.hosted import HostedRun
 from node.exec.queue.records import RunRecord
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.queue.store import RunStore
 from node.exec.seller.requests import CommandServer
 from tests.exec.trips import OPENED, Trip, read_tree, shell
@@ -83,7 +83,7 @@ class Partner:
 
     def deliver(self):
         self.early.finish()
-        run = Run(self.job.id, "bob", True, self.job.shipment.baseline)
+        run = DeliveredRun(self.job.id, "bob", True, self.job.shipment.baseline)
         delivery = Delivery(self.trip.project, run, self.early.staging)
         delivery.deliver(self.changes, lambda keys: transfer.download(self, None, keys))
         assert read_tree(self.home) == read_tree(self.trip.there)
@@ -118,7 +118,7 @@ def test_a_file_that_a_fetch_during_the_run_has_brought_is_not_sent_again(tmp_pa
     partner = Partner(tmp_path)
     partner.trip.fetch(MAKE, is_over=False)
     pieces = partner.collect("printf more >>out.dat")
-    marker = Piece(b"marker", pieces[0].keys[:24])
+    marker = FilePiece(b"marker", pieces[0].keys[:24])
     partner.fetch_early([*pieces, marker], lambda: partner.sent)
     assert partner.sent == marker.keys
     partner.deliver()
@@ -131,7 +131,7 @@ def test_a_file_that_a_fetch_during_the_run_has_brought_is_not_sent_again(tmp_pa
         lambda pieces: pieces[::-1],
         lambda pieces: pieces[1:],
         lambda pieces: pieces * 2,
-        lambda pieces: [Piece(b"../elsewhere.dat", piece.keys) for piece in pieces],
+        lambda pieces: [FilePiece(b"../elsewhere.dat", piece.keys) for piece in pieces],
     ],
     ids=["reordered", "missed", "too long", "other path"],
 )
@@ -146,7 +146,7 @@ def test_a_malformed_piece_is_ignored(tmp_path):
     partner = Partner(tmp_path)
     pieces = partner.collect(MAKE)
     partner.fetch_early(pieces[:1])
-    partner.early.add_pieces([Piece(b"out.dat", b"short")])
+    partner.early.add_pieces([FilePiece(b"out.dat", b"short")])
     partner.deliver()
 
 
@@ -191,14 +191,14 @@ def test_parts_that_were_deleted_meanwhile_come_again(tmp_path):
 
 
 def test_a_follower_asks_for_each_piece_once():
-    pieces = (Piece(b"a", b"1"), Piece(b"a", b"2"), Piece(b"b", b"3"))
+    pieces = (FilePiece(b"a", b"1"), FilePiece(b"a", b"2"), FilePiece(b"b", b"3"))
     seller = Mock()
     seller.ask.side_effect = [
         Progress(True, pieces=pieces[:2]),
         Progress(True, pieces=pieces[2:]),
         Progress(True, outcome=Outcome(0)),
     ]
-    command = RemoteCommand(Seller(None, "peer", "bob"))
+    command = RemoteCommand(SellerLink(None, "peer", "bob"))
     command.polled_seller = seller
     taken = []
     command.follow(print, print, on_pieces=taken.extend)
@@ -210,14 +210,14 @@ async def test_a_waiting_poll_gets_new_pieces_if_it_asks_and_has_paid(tmp_path, 
     record = RunRecord(b"job", b"/project", (), state=RunState.RUNNING)
     run = HostedRun(RunStore(tmp_path), b"buyer", RUN, record)
     services = defaultdict(Mock, {Channel: Mock(wait_for_send_capacity=AsyncMock())})
-    services[Sales] = Mock(find_run=lambda *_: run, explain_wait=lambda _: "")
+    services[HostedSales] = Mock(find_run=lambda *_: run, explain_wait=lambda _: "")
     CommandServer(SimpleNamespace(services=services, lost_machines=()))
 
     async def poll(known_pieces):
         request = messages.encode(Poll(RUN, 0, "", known_pieces=known_pieces))
         return messages.decode(await services[Channel].serve(b"buyer", b"job", request), Progress)
 
-    pieces = [Piece(b"out.dat", b"%d" % n) for n in range(messages.PIECES_AT_ONCE + 1)]
+    pieces = [FilePiece(b"out.dat", b"%d" % n) for n in range(messages.PIECES_AT_ONCE + 1)]
 
     async def announce():
         await trio.testing.wait_all_tasks_blocked()

@@ -19,12 +19,12 @@ from econode.exec.folders.chunking import cut_bytes
 from econode.exec.folders.scope import Scope
 from econode.exec.folders.sending.shipment import pack
 from econode.exec.formats import messages
-from econode.exec.formats.manifest import Entry, Kind, encode_manifest, make_key
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, encode_manifest, make_key
 from econode.exec.formats.messages import Chunks, Done, Expect, Lacking
 from econode.exec.run import upload
 from econode.problem import InvalidBytes, Problem
 from node.exec.queue.hosted import BuyerRuns
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.queue.store import RunStore
 from node.exec.seller import storage, uploads
 from node.home.config import Config, Storage
@@ -44,7 +44,9 @@ class Partner:
         self.home, self.root = self.trip.home, bytes(self.trip.home)
         sales = SimpleNamespace(runs=defaultdict(BuyerRuns), list_awaited_jobs=lambda _: set())
         config = Config(storage=Storage(command_bytes_max=2 * QUOTA))  # a buyer gets half
-        node = SimpleNamespace(services={RunStore: RunStore(top), Sales: sales}, config=config)
+        node = SimpleNamespace(
+            services={RunStore: RunStore(top), HostedSales: sales}, config=config
+        )
         self.disk = node.services[storage.CommandStorage] = storage.CommandStorage(node)
         self.space = self.disk.open_space(BUYER)
         OPENED.enter_context(closing(self.space.store))
@@ -221,9 +223,9 @@ def test_no_expected_file_is_written_through_a_link_or_outside(tmp_path):
     shell(partner.checkout.folder, f"ln -s {outside.parent} link; ln -s {outside}/new to-file")
     partner.checkout.collect(entries, (), QUOTA, is_over=True)
     for path in (b"link/new", b"link/below/new", b"to-file"):
-        announce(partner, Entry(path, Kind.FILE, make_key(b"x"), 0o644))
+        announce(partner, ManifestEntry(path, EntryKind.FILE, make_key(b"x"), 0o644))
     with pytest.raises(InvalidBytes):
-        announce(partner, Entry(b"../new", Kind.FILE, make_key(b"x"), 0o644))
+        announce(partner, ManifestEntry(b"../new", EntryKind.FILE, make_key(b"x"), 0o644))
     assert read_tree(outside.parent) == {"below": None}
 
 
@@ -231,7 +233,7 @@ def test_copies_of_one_key_cannot_fill_the_memory(tmp_path):
     partner, key = Partner(tmp_path, ""), make_key(b"x")
     tracemalloc.start()
     for number in range(8):
-        files = encode_manifest([Entry(b"%d" % number, Kind.FILE, key * 100_000)])
+        files = encode_manifest([ManifestEntry(b"%d" % number, EntryKind.FILE, key * 100_000)])
         partner.ask(Expect(partner.root, key, files), Lacking)
     partner.received.clear()
     kept, _ = tracemalloc.get_traced_memory()
@@ -261,7 +263,7 @@ def test_copies_of_one_chunk_cannot_fill_the_disk(tmp_path, monkeypatch, room):
     recipe, _ = cut_bytes(content := os.urandom(8_000))
     partner.ask(Chunks([content]), Done)
     for number in range(40):
-        files = encode_manifest([Entry(b"%d" % number, Kind.FILE, recipe * 200)])
+        files = encode_manifest([ManifestEntry(b"%d" % number, EntryKind.FILE, recipe * 200)])
         partner.ask(Expect(partner.root, recipe, files), Lacking)
     for _ in range(400):
         partner.ask(Chunks([]), Done)

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from econode.exec.environments.conda.program_packages import suggest_option
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.place import toolchains
 from econode.exec.place.refusals import explain_lack
 from econode.exec.run.purchase import _describe_terms
@@ -83,7 +83,7 @@ def test_an_offered_compiler_has_homes_version(tmp_path, programs, monkeypatch):
     compiler = toolchains.Toolchain("c-compiler", "cc", "gcc -dumpfullversion", selects="gcc")
     screen = Screen()
     screen.answer = "y"
-    consent = Consent(bytes(tmp_path))
+    consent = FolderConsent(bytes(tmp_path))
     bob = SimpleNamespace(seller=SimpleNamespace(name="bob"), target=None)
     specs = toolchains.offer_toolchain(screen, consent, False, compiler, "cc", bob)
     assert specs == ["c-compiler", "gcc=12.2.0"]

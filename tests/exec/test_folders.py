@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 
 from econode.exec.folders.chunking import cut_bytes
 from econode.exec.folders.project import Project
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.manifest import (
-    Entry,
-    Kind,
+    EntryKind,
+    ManifestEntry,
     count_bytes,
     decode_manifest,
     make_key,
@@ -169,7 +169,7 @@ def test_a_secret_is_found_although_its_file_was_read_before(tmp_path, monkeypat
 def test_the_home_directory_is_refused(tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path / "ann"))
     with pytest.raises(Problem, match="home directory"):
-        Consent(bytes(tmp_path))
+        FolderConsent(bytes(tmp_path))
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
@@ -218,7 +218,7 @@ def test_a_delivery_that_breaks_at_any_step_loses_nothing(tmp_path, monkeypatch,
 def test_a_result_that_would_fill_the_disk_is_refused_unread(tmp_path):
     trip = Trip(tmp_path)
     trip.send()
-    huge = Entry(b"a.csv", Kind.FILE, make_key(bytes(256 << 10)) * 1_000)
+    huge = ManifestEntry(b"a.csv", EntryKind.FILE, make_key(bytes(256 << 10)) * 1_000)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("shutil.disk_usage", lambda _: type("Usage", (), {"free": 1 << 20}))
         with pytest.raises(Problem, match="disk has"):
@@ -232,9 +232,11 @@ PARTS = st.sampled_from(
 )
 PATHS = st.lists(PARTS, min_size=1, max_size=3).map(b"/".join)
 ENTRIES = st.one_of(
-    st.builds(Entry, PATHS, st.just(Kind.FILE), st.just(make_key(b"evil")), st.just(0o777)),
-    st.builds(Entry, PATHS, st.just(Kind.LINK), PATHS | st.just(b"../outside")),
-    st.builds(Entry, PATHS, st.sampled_from([Kind.FOLDER, Kind.DELETED])),
+    st.builds(
+        ManifestEntry, PATHS, st.just(EntryKind.FILE), st.just(make_key(b"evil")), st.just(0o777)
+    ),
+    st.builds(ManifestEntry, PATHS, st.just(EntryKind.LINK), PATHS | st.just(b"../outside")),
+    st.builds(ManifestEntry, PATHS, st.sampled_from([EntryKind.FOLDER, EntryKind.DELETED])),
 )
 
 

@@ -12,7 +12,7 @@ from econode.exec.folders.scope import Scope
 from econode.exec.folders.sending.scanning import scan_project
 from econode.functions.capture.offer_listing import list_offered
 from econode.functions.capture.offer_rules import OfferRules
-from econode.project.ignoring import Verdict, load_ignore_rules
+from econode.project.ignoring import IgnoreVerdict, load_ignore_rules
 from tests.exec.trips import OPENED, Trip
 
 NAMES = ["a", "a.py", "b1", "a b", "a ", "#a", "!a", "[a]", "a\\", "é", "-", "]"]
@@ -59,7 +59,7 @@ def test_any_bytes_make_an_ignore_file(tmp_path):
     (tmp_path / ".econodeignore").write_bytes(noise + b"\n*a\n!" + b"*a" * 60 + b"b")
     assert (
         load_ignore_rules(bytes(tmp_path)).judge(bytes(tmp_path / ("a" * 200)), False)
-        is Verdict.IGNORED
+        is IgnoreVerdict.IGNORED
     )
 
 

@@ -16,9 +16,9 @@ from econode.exec.describe.docker_line import refuse_docker_run
 from econode.exec.describe.image_source import JobImage
 from econode.exec.describe.options import Options
 from econode.exec.folders.scope import Extra, ExtraKind, Scope
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.scanning import scan_project
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 from econode.exec.formats.messages import Done
 from econode.exec.images import unpacking
 from econode.exec.pack.image import pack_image, settle_image
@@ -26,7 +26,7 @@ from econode.exec.place.candidates import Candidate
 from econode.exec.place.vetting import vet_room
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from tests.exec.trips import Screen, Trip, shell
 from tests.sandbox.containers.images import (
     ARCHITECTURE,
@@ -56,7 +56,7 @@ def pack(image, screen=None, machine="", **options):
     """Detached, so that the tree goes among the included files."""
     options = {"is_detached": True} | options
     screen = screen or Screen()
-    seller = Candidate(None, None, "sh", Done(), Target(machine), None, False)
+    seller = Candidate(None, None, "sh", Done(), TargetPlatform(machine), None, False)
     with open_packer(image, screen, **options) as opened:
         return pack_image(opened._options, screen, opened, seller)
 
@@ -67,13 +67,13 @@ def name_extra(image):
 
 def read_files(environment):
     def read(path, entry):
-        if entry.kind is Kind.LINK:
+        if entry.kind is EntryKind.LINK:
             return entry.content.decode()
         with open(environment.locations.get(path, os.devnull), "rb") as file:
             return file.read()
 
     entries = environment.entries.items()
-    return {x[7:].decode(): read(x, y) for x, y in entries if y.kind is not Kind.FOLDER}
+    return {x[7:].decode(): read(x, y) for x, y in entries if y.kind is not EntryKind.FOLDER}
 
 
 @pytest.mark.parametrize(
@@ -232,7 +232,7 @@ def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):
 
     def settle(image, seller, answer, token=""):
         (screen := Screen()).answer = answer
-        (consent := Consent(bytes(tmp_path / "project"))).token = token
+        (consent := FolderConsent(bytes(tmp_path / "project"))).token = token
         with open_packer(image, screen) as packer:
             settle_image(
                 screen, consent, packer._options.is_confirmed, packer, {seller: seller}, ""

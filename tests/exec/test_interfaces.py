@@ -25,7 +25,7 @@ from tests.sandbox.containers.images import make_layer
 
 
 def test_the_clients_endpoints_are_harmless_routes_of_the_node():
-    endpoints = [x for x in vars(routes).values() if isinstance(x, routes.Endpoint)]
+    endpoints = [x for x in vars(routes).values() if isinstance(x, routes.NodeEndpoint)]
     assert endpoints
     for endpoint in endpoints:
         route = find_route(endpoint.method, endpoint.path)

@@ -139,14 +139,14 @@ def test_the_owner_sees_and_cancels_and_a_read_token_gets_no_command(lab, user):
 NAME_REQUESTS = """
 import sys
 from node import cli
-from econode.exec.link import Link, messages
-from econode.exec.place.auction import Auction
-send, rank = Link.send, Auction.rank
+from econode.exec.link import NodeLink, messages
+from econode.exec.place.auction import BidCollector
+send, rank = NodeLink.send, BidCollector.rank
 def name_request(link, seller, data, terms=b""):
     print("order" if terms else messages.decode(data, dict)["type"])
     return send(link, seller, data, terms)
-Link.send = name_request
-Auction.rank = lambda *arguments: print("bids") or rank(*arguments)
+NodeLink.send = name_request
+BidCollector.rank = lambda *arguments: print("bids") or rank(*arguments)
 cli.main()
 """
 

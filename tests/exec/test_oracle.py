@@ -13,7 +13,7 @@ from econode.exec.folders.continuing import Continuation
 from econode.exec.folders.local_tree import LocalTree
 from econode.exec.folders.receiving.accepting import Acceptance
 from econode.exec.folders.receiving.judging import RunEnd
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.problem import Problem
 from tests.exec.oracle import SOURCES, Oracle
 from tests.exec.trips import Trip
@@ -103,7 +103,7 @@ class WithoutNodes:
             trip.screen.answer, trip.token = answer, ""
 
     def each(self, script, inputs):
-        trip, report = self.trip, Report()
+        trip, report = self.trip, DeliveryReport()
         trip.send()
         for text in inputs:
             trip.job = replace(trip.job, part=text, checkout=trip.check_out(trip.job.shipment))

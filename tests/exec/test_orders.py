@@ -12,16 +12,16 @@ from crdt.facts.resources import Amounts, Needs, Resources
 from econode.agents.calling import RunFailed
 from econode.exec.formats.revisions import REVISION
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
-from node.agents.work.admission import Admission
+from node.agents.capabilities import SoldCapabilities
+from node.agents.work.admission import RunAdmission
 from node.exec.seller import rights
 from node.exec.seller.execution import CommandRunner
-from node.exec.seller.ware import CommandSales
-from node.home.config_sharing import Sharing
+from node.exec.seller.product import CommandSales
+from node.home.config_sharing import SharingConfig
 from node.machine.gpus import ASSIGNED_GPUS
-from node.sandbox.containers.cards import Card, Cards, CardState
+from node.sandbox.containers.cards import CardState, GpuCard, GpuCards
 from node.sandbox.containers.spec import Grants
-from protocols.sharing.queue import Claim
+from protocols.sharing.queue import ResourceClaim
 
 BUYER = bytes(32)
 READY, FULL, BROKEN = CardState
@@ -48,11 +48,11 @@ class Seller:
 
     def __init__(self, monkeypatch, is_shared=False):
         self.states = []
-        self.admission = Admission(Resources(cores=4))
+        self.admission = RunAdmission(Resources(cores=4))
         executor = SimpleNamespace(admission=self.admission, list_runners=list, could_fit=bool)
-        sharing = Sharing(gpu=(compute_peer_id(BUYER),), gpus_shared=is_shared)
+        sharing = SharingConfig(gpu=(compute_peer_id(BUYER),), gpus_shared=is_shared)
         offers = SimpleNamespace(sharing=sharing, recount_gpus=self._recount)
-        node = Mock(executor=executor, services=defaultdict(Mock, {Offers: offers}))
+        node = Mock(executor=executor, services=defaultdict(Mock, {SoldCapabilities: offers}))
         node.home.path, node.lost_machines = Path(), ()
         monkeypatch.setattr(rights, "find_native", Mock())
         monkeypatch.setattr(rights, "list_gpus", self._list_names)
@@ -71,7 +71,7 @@ class Seller:
         self.admission.resize(Resources(cores=4, gpus=len(self.states)), self._list_names())
 
     async def _examine(self, scratch, in_use):
-        return Cards(tuple(map(Card, "01", self.uuids, self.states, strict=False)))
+        return GpuCards(tuple(map(GpuCard, "01", self.uuids, self.states, strict=False)))
 
     async def set_cards(self, *states, uuids="ab"):
         self.states, self.uuids = states, uuids
@@ -81,7 +81,7 @@ class Seller:
 
     def queue(self, order, count):
         needs = Amounts(0, 1, self.sales._count_gpus(BUYER, order))
-        self.admission.join({Claim(BUYER, needs): lambda: None for _ in range(count)})
+        self.admission.join({ResourceClaim(BUYER, needs): lambda: None for _ in range(count)})
 
     def list_devices(self, order):
         attempts = [Mock(claim=claim) for claim in self.admission.queue.started]

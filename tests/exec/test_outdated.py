@@ -8,10 +8,10 @@ from econode.exec.folders.following import note_followed
 from econode.exec.folders.receiving.accepting import Acceptance
 from econode.exec.folders.receiving.judging import RunEnd
 from econode.exec.folders.receiving.outdated import leave_there
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.folders.receiving.undoing import undo
 from econode.exec.folders.sending.shipment import pack
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.exec.pack.notices import require_predecessors_files
 from econode.problem import Problem
 from tests.exec.trips import Trip, read_tree, shell
@@ -96,12 +96,17 @@ def test_an_old_file_outside_the_project_counts(tmp_path, monkeypatch):
     same, new = (trip.project.read_entry(b"", bytes(tmp_path / x)) for x in ("same.csv", "new.csv"))
     harmless = {b"~/same.csv": same, b"~/absent.csv": new, b"~/.tool/state": new}
     absent = bytes(tmp_path / "absent")
-    assert trip.reporter.conclude(0, Report(outside=harmless, discarded={absent, b"3 more"})) == 0
-    assert trip.reporter.conclude(0, Report(outside={b"~/other.csv": new})) == 125
-    assert trip.reporter.conclude(0, Report(discarded={bytes(tmp_path / "same.csv")})) == 125
+    assert (
+        trip.reporter.conclude(0, DeliveryReport(outside=harmless, discarded={absent, b"3 more"}))
+        == 0
+    )
+    assert trip.reporter.conclude(0, DeliveryReport(outside={b"~/other.csv": new})) == 125
+    assert (
+        trip.reporter.conclude(0, DeliveryReport(discarded={bytes(tmp_path / "same.csv")})) == 125
+    )
     trip.token = "7"
     trip.send()
-    assert trip.reporter.conclude(0, Report(outside={b"~/other.csv": new})) == 0
+    assert trip.reporter.conclude(0, DeliveryReport(outside={b"~/other.csv": new})) == 0
 
 
 @pytest.mark.parametrize("ignored", ["", "target/"])
@@ -194,7 +199,7 @@ def test_a_stopped_commands_files_replace_only_what_the_user_knows_of(tmp_path):
     report = stop(trip, put("table.csv", "new.csv", text="half"))
     assert list(trip.accept().refused) == [b"table.csv"], "a script's --accept has seen nothing"
     trip.screen.questions.clear()
-    trip.tell(Report(held=Acceptance(trip.project, trip.job.id).list_held()))
+    trip.tell(DeliveryReport(held=Acceptance(trip.project, trip.job.id).list_held()))
     assert "cut short" in trip.screen.read()
     assert (report.applied, trip.screen.questions) == ([], [])
     assert (trip.home / "table.csv").read_text() == "old\n"
@@ -224,7 +229,7 @@ def test_a_follower_gets_the_results_in_an_ignored_folder_as_they_came(tmp_path)
     first = trip.job.id
     note_followed(trip.project.history, "second", [first])
     entries = follow(trip, "second", seller="cy").entries
-    assert entries[b"results"] == Entry(b"results", Kind.FOLDER)
+    assert entries[b"results"] == ManifestEntry(b"results", EntryKind.FOLDER)
     assert [path for path in entries if path.startswith(b"results/")] == [b"results/kept.csv"]
     undo(trip.project, first)
     assert b"results/kept.csv" not in follow(trip, "second").entries

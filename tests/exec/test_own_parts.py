@@ -13,8 +13,8 @@ from econode.exec.pack.dependencies import pack_stand_ins
 from econode.exec.system.installations import Installations
 from econode.exec.system.listings import PartCache
 from econode.exec.system.own_packages import find_libraries
-from econode.exec.system.packages import Packages
-from econode.exec.system.parts import Part, PartKind
+from econode.exec.system.packages import SystemPackages
+from econode.exec.system.parts import PartKind, SystemFolder
 from econode.exec.system.reading import ListedPart
 from econode.exec.system.settings import may_be_private
 from tests.exec.home_system import TOKEN
@@ -55,7 +55,7 @@ def find(home, program, **variables):
 
 def renew(part, root):
     cache = PartCache(part)
-    return ListedPart(cache, cache.renew(Packages(str(root)), lambda _: lambda _: None))
+    return ListedPart(cache, cache.renew(SystemPackages(str(root)), lambda _: lambda _: None))
 
 
 def list_sent(home, program):
@@ -129,7 +129,7 @@ def test_secrets_in_settings_stay(home):
     write(etc, {"closed.conf": "text"}, 0o600)
     status = f"Conffiles:\n /etc/edited.conf {md5('as shipped')}\n"
     write(home.parent, {"var/lib/dpkg/status": status})
-    listed = renew(Part(bytes(etc), PartKind.OWN_SETTINGS), home.parent)
+    listed = renew(SystemFolder(bytes(etc), PartKind.OWN_SETTINGS), home.parent)
     assert list_names(listed) == {"fonts/local.conf"}
     assert set(map(os.fsdecode, listed.summary.stayed)) == planted.keys()
 

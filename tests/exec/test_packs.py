@@ -15,7 +15,7 @@ from econode.exec.folders import chunking, project
 from econode.exec.folders.chunking import cut_bytes
 from econode.exec.folders.project import FileChanged
 from econode.exec.formats import messages
-from econode.exec.formats.manifest import Entry, Kind, encode_manifest, make_key
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, encode_manifest, make_key
 from econode.exec.formats.messages import Chunks, Done
 from node.exec.folders import pack_files
 from node.exec.folders.chunk_store import ChunkStore
@@ -40,7 +40,7 @@ def store(tmp_path):
 
 def test_an_eviction_leaves_no_byte_of_a_chunk_and_keeps_its_neighbours(store, tmp_path):
     (recipe, kept), (_, gone) = make_chunks(1), make_chunks(2)
-    listing, own = cut_bytes(encode_manifest([Entry(b"a", Kind.FILE, recipe)]))
+    listing, own = cut_bytes(encode_manifest([ManifestEntry(b"a", EntryKind.FILE, recipe)]))
     for _ in range(2):
         store.put(gone | kept | own)
     assert 2 * SIZE < store.count_bytes() < 3 * SIZE
@@ -175,7 +175,7 @@ def test_a_large_file_that_changes_after_its_scan_is_noticed(
 def test_no_chunk_is_read_from_a_file_that_has_taken_the_scanned_ones_place(tmp_path, monkeypatch):
     monkeypatch.setattr(chunking, "LARGE_BYTES", SIZE)
     recipe, chunks = cut_bytes(content := random.randbytes(2 * SIZE))
-    entry = Entry(b"data", Kind.FILE, recipe, 0o644, 7)
+    entry = ManifestEntry(b"data", EntryKind.FILE, recipe, 0o644, 7)
     source = project.LocalChunks(bytes(tmp_path) + b"/", [entry], {}, scanned_ns=1 << 62)
 
     def read_last(data):

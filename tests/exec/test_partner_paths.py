@@ -7,7 +7,7 @@ import pytest
 
 from econode.commands import CompletedCommand, complete
 from econode.errors import CommandFailed
-from econode.exec.checks.comparison import Comparer
+from econode.exec.checks.comparison import CommandComparer
 from econode.exec.deliver.reporter import has_failed
 from econode.exec.display import Display
 from econode.exec.folders.project import Project
@@ -54,7 +54,7 @@ def test_a_check_does_not_compare_environments(tmp_path):
     trip.send()
     result = SimpleNamespace(changes=trip.collect(f"{VENV.format('.tox/py')}; echo 1 >a.csv"))
     comparer = SimpleNamespace(_baseline=trip.job.shipment.baseline)
-    assert [entry.path for entry in Comparer._index(comparer, result).values()] == [b"a.csv"]
+    assert [entry.path for entry in CommandComparer._index(comparer, result).values()] == [b"a.csv"]
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])

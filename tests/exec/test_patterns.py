@@ -7,7 +7,7 @@ import random
 import pytest
 
 from econode.exec.folders.scope import Scope
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 from econode.exec.inputs.patterns import list_matches
 
 NAMES = "a", "b", ".a", "a.csv", "b.csv", "ä b"
@@ -23,7 +23,7 @@ def test_a_pattern_matches_as_glob_does(tmp_path, seed):
         folder.mkdir(parents=True, exist_ok=True)
         (folder / dice.choice(NAMES[3:])).touch()
     kinds = {
-        os.fsencode(path.relative_to(root)): Kind.FOLDER if path.is_dir() else Kind.FILE
+        os.fsencode(path.relative_to(root)): EntryKind.FOLDER if path.is_dir() else EntryKind.FILE
         for path in root.rglob("*")
     }
     for _ in range(50):

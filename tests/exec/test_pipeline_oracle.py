@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from econode.exec.chains.chain import Chain
+from econode.exec.chains.chain import JobChain
 from econode.exec.inputs import inherited
 from econode.exec.sweeps.resumption import Earlier
 from tests.exec.desk import Desk
@@ -27,7 +27,7 @@ def test_a_history_ends_as_at_home(tmp_path, monkeypatch, seed):
     play(tmp_path, monkeypatch, seed)
 
 
-def follow_only_the_last(chain, link, project, named, make=Chain.__init__):
+def follow_only_the_last(chain, link, project, named, make=JobChain.__init__):
     make(chain, link, project, named[-1:])
 
 
@@ -50,7 +50,7 @@ FAULTS = {
         "another sweep's follower has started",
     ),
     "only the last --after counts": (
-        "econode.exec.chains.chain.Chain.__init__",
+        "econode.exec.chains.chain.JobChain.__init__",
         follow_only_the_last,
         "unnamed difference|other ending",
     ),

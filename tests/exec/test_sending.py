@@ -12,7 +12,7 @@ import pytest
 from econode.exec.describe.options import Options
 from econode.exec.folders.baseline import note_abandoned, note_unfetched
 from econode.exec.folders.scope import Scope
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.scanning import scan_project
 from econode.exec.folders.sending.surveying import preview_project
 from econode.exec.pack.environment import _pack_site
@@ -143,13 +143,13 @@ def test_settings_borrow_no_yes_of_the_project_that_they_name_as_root(tmp_path, 
     (tool / "econode.toml").write_text('root = "../.."\ninclude = ["../../../set"]')
     assert trip.list_sent(within="vendor/tool") == ["econode.toml"]
     assert not trip.job.shipment.scan.included
-    consent = Consent(bytes(tool))
+    consent = FolderConsent(bytes(tool))
     assert (consent.project, consent.list_roots()) == (bytes(tool), [str(tool)])
 
 
 def test_settings_that_name_their_own_repository_share_its_answers(tmp_path):
     trip = Trip(tmp_path, "git init -q .; mkdir sub; echo 'root = \"..\"' > sub/econode.toml")
-    assert Consent(bytes(trip.home / "sub")).project == bytes(trip.home)
+    assert FolderConsent(bytes(trip.home / "sub")).project == bytes(trip.home)
 
 
 @pytest.mark.parametrize(

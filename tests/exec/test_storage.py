@@ -14,13 +14,13 @@ from trio.testing import wait_all_tasks_blocked
 
 from econode.exec.folders import chunking
 from econode.exec.folders.chunking import cut_bytes
-from econode.exec.formats.manifest import CHUNK_BYTES_MAX, Entry, Kind, encode_manifest
+from econode.exec.formats.manifest import CHUNK_BYTES_MAX, EntryKind, ManifestEntry, encode_manifest
 from econode.exec.formats.messages import Outcome
 from econode.exec.formats.states import RunState
 from node.exec.folders.surroundings import create_surroundings
 from node.exec.queue.hosted import BuyerRuns, HostedRun
 from node.exec.queue.records import RunRecord
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.queue.store import RunStore
 from node.exec.seller import storage
 from node.exec.seller.caches import HomeCaches
@@ -32,7 +32,7 @@ MB = 1_000_000
 
 def store_folder(space):
     content, chunks = cut_bytes(os.urandom(3 * MB))
-    recipe, parts = cut_bytes(encode_manifest([Entry(b"a", Kind.FILE, content)]))
+    recipe, parts = cut_bytes(encode_manifest([ManifestEntry(b"a", EntryKind.FILE, content)]))
     space.store.put(chunks | parts)
     space.store.note_use(recipe)
     return recipe, list(chunks)
@@ -67,7 +67,9 @@ async def test_the_quota(tmp_path, monkeypatch):
     config = Config(storage=Storage(command_bytes_max=20 * MB))
     services = {
         RunStore: RunStore(tmp_path),
-        Sales: SimpleNamespace(runs=defaultdict(BuyerRuns), list_awaited_jobs=lambda _: set()),
+        HostedSales: SimpleNamespace(
+            runs=defaultdict(BuyerRuns), list_awaited_jobs=lambda _: set()
+        ),
     }
     disk = storage.CommandStorage(SimpleNamespace(services=services, config=config))
     space, other = disk.open_space(b"a" * 32), disk.open_space(b"b" * 32)
@@ -87,7 +89,7 @@ async def test_the_quota(tmp_path, monkeypatch):
 
 def test_files_from_outside_the_project_stay_if_a_newer_release_wrote_the_store(tmp_path):
     run = HostedRun(RunStore(tmp_path), b"a" * 32, b"run", RunRecord(b"job", b"/p", ()))
-    space = storage.Space(tmp_path / (b"a" * 32).hex(), BuyerRuns())
+    space = storage.BuyerStorage(tmp_path / (b"a" * 32).hex(), BuyerRuns())
     with closing(sqlite3.connect(space.folder / "chunks.sqlite3")) as db:
         db.execute("PRAGMA user_version = 7")
     run.folder.mkdir()
@@ -99,7 +101,7 @@ def test_files_from_outside_the_project_stay_if_a_newer_release_wrote_the_store(
 
 
 async def test_other_commands_go_on_while_a_forgotten_project_is_removed(tmp_path, monkeypatch):
-    space = storage.Space(tmp_path, BuyerRuns())
+    space = storage.BuyerStorage(tmp_path, BuyerRuns())
     _, keys = store_folder(space)
     async with space.borrow_checkout(b"/p") as checkout:
         checkout.prepare({})

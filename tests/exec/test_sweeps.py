@@ -16,20 +16,20 @@ from devnet.sim.queues import sweeps as simulation
 from econode.exec.describe.options import Options
 from econode.exec.folders import history as history_module
 from econode.exec.folders.baseline import note_unfetched
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.project import Project
 from econode.exec.folders.scope import Extra, ExtraKind
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.shipment import pack
 from econode.exec.formats.messages import Outcome
-from econode.exec.formats.queue_messages import Pause, Tally
+from econode.exec.formats.queue_messages import Pause, StageCounts
 from econode.exec.formats.sweep_rules import deal
 from econode.exec.pack.approval import Approver
-from node.exec.buyer.shepherd import Shepherd
+from node.exec.buyer.supervisor import SweepSupervisor
 from node.exec.buyer.sweeps import Sweeps
 from node.exec.commands.own_processes import supervise
 from protocols.exec.pausing import FAULTS_MAX, Brake
-from protocols.exec.placing import Placement, View
+from protocols.exec.placing import SlotView, SweepPlacement
 from protocols.exec.sweeps import FORGOTTEN, Array, SweepRecord
 
 FULL_DISK = Outcome(failure="its disk is full", has_begun=False)
@@ -45,7 +45,7 @@ def test_no_input_is_lost_or_starts_twice_despite_accidents(simulate):
 
 def test_an_input_whose_last_place_is_abandoned_returns_to_the_machine_that_failed_it():
     two = Two(may_repeat=True)
-    two.views[two.good] = View()
+    two.views[two.good] = SlotView()
     two.sweep.note_outcomes(two.bad, {0: LOST})
     two.look().decide()
     assert two.sweep.unplaced == [0]
@@ -76,13 +76,13 @@ class Two:
     def __init__(self, **fields):
         self.bad, self.good = arrays = [Array(name, bytes(16), ()) for name in (b"bad", b"good")]
         self.sweep = SweepRecord(bytes(32), b"", 40, 1, 40, arrays, set(), **fields)
-        self.views = defaultdict(lambda: View(is_reachable=True, cores=2, has_files=True))
+        self.views = defaultdict(lambda: SlotView(is_reachable=True, cores=2, has_files=True))
         for array, inputs in zip(arrays, (range(20), range(20, 40)), strict=True):
             array.inputs = list(inputs)
-            array.tally = Tally(waiting=18, started=2)
+            array.tally = StageCounts(waiting=18, started=2)
 
     def look(self, now_s=0):
-        return Placement(self.sweep, self.views, now_s)
+        return SweepPlacement(self.sweep, self.views, now_s)
 
     def withdraw(self):
         self.sweep.note_withdrawn(self.bad, set(map(self.sweep.compute_run_id, self.bad.leaving)))
@@ -115,9 +115,9 @@ def test_a_machine_with_a_fault_loses_its_queue_and_gets_one_input_until_it_has_
     two.withdraw()
     assert (two.bad.inputs, len(two.good.inputs)) == ([], 40)
     two.good.unsent = []
-    two.good.tally = Tally(waiting=38, started=2)
-    two.bad.tally = Tally()
-    two.views[two.bad] = View(is_reachable=True, cores=2, free_cores=2, has_files=True)
+    two.good.tally = StageCounts(waiting=38, started=2)
+    two.bad.tally = StageCounts()
+    two.views[two.bad] = SlotView(is_reachable=True, cores=2, free_cores=2, has_files=True)
     two.look().decide()
     assert len(two.good.leaving) == 1
     two.good.leaving = []
@@ -129,13 +129,13 @@ def test_a_machine_with_a_fault_loses_its_queue_and_gets_one_input_until_it_has_
 
 def test_a_failing_seller_stays_paused_until_another_has_a_verdict():
     two = Two()
-    two.bad.tally = Tally(waiting=10, failed=10)
+    two.bad.tally = StageCounts(waiting=10, failed=10)
     two.views[two.bad].pause = Pause.FAILURES
     two.look().decide()
     assert (two.bad.leaving, two.look().choose_pause_s(two.bad)) == ([], 60)
-    two.good.tally = Tally(waiting=8, started=2, failed=10)
+    two.good.tally = StageCounts(waiting=8, started=2, failed=10)
     assert two.look().choose_pause_s(two.bad) is None
-    two.good.tally = Tally(waiting=17, started=2, done=1)
+    two.good.tally = StageCounts(waiting=17, started=2, done=1)
     two.look().decide()
     two.withdraw()
     assert (two.bad.inputs, two.bad.remark[:21]) == ([], "10 inputs have failed")
@@ -146,7 +146,7 @@ def test_a_failing_seller_stays_paused_until_another_has_a_verdict():
 )
 def test_inputs_leave_an_unreachable_machine_only_with_retry(may_repeat, seconds, left):
     two = Two(may_repeat=may_repeat)
-    two.views[two.bad] = View(unreachable_s=seconds)
+    two.views[two.bad] = SlotView(unreachable_s=seconds)
     two.look().decide()
     assert (len(two.bad.inputs), two.bad.is_abandoned) == (left, not left)
 
@@ -159,13 +159,13 @@ def test_the_laptops_sleep_counts_only_against_a_seller_that_was_gone_before_and
 ):
     two = Two()
     clock = SimpleNamespace(now=0)
-    shepherd = Shepherd(two.sweep, None, None, lambda: clock.now)
-    shepherd.views[two.good].is_reachable = is_line_up
-    shepherd._count_time(two.bad, True)
+    supervisor = SweepSupervisor(two.sweep, None, None, lambda: clock.now)
+    supervisor.views[two.good].is_reachable = is_line_up
+    supervisor._count_time(two.bad, True)
     for seconds in [*[1] * before, 3_600, *[1] * 30]:
         clock.now += seconds
-        shepherd._count_time(two.bad, False)
-    assert (shepherd.views[two.bad].unreachable_s >= 600) == counts
+        supervisor._count_time(two.bad, False)
+    assert (supervisor.views[two.bad].unreachable_s >= 600) == counts
 
 
 def test_a_seller_pauses_once_for_failures_and_gives_up_after_an_hour_of_faults():
@@ -195,7 +195,7 @@ def test_a_record_of_release_0_5_0_is_read():
 
 def test_an_absent_seller_that_has_done_its_share_ends_with_the_others():
     two = Two()
-    two.views[two.bad] = View(unreachable_s=60)
+    two.views[two.bad] = SlotView(unreachable_s=60)
     for array in two.sweep.arrays:
         assert not two.bad.is_abandoned
         two.sweep.note_outcomes(array, dict.fromkeys(array.inputs, Outcome(0)))
@@ -206,7 +206,7 @@ def test_an_absent_seller_that_has_done_its_share_ends_with_the_others():
 def test_inputs_that_no_seller_takes_name_the_one_that_they_wait_for():
     two = Two()
     two.sweep.note_outcomes(two.good, dict.fromkeys(two.good.inputs, Outcome(0)))
-    two.good.tally = Tally(done=20)
+    two.good.tally = StageCounts(done=20)
     two.views[two.good].has_files = None
     two.bad.has_ended = True
     two.sweep.note_outcomes(two.bad, {0: FULL_DISK})
@@ -245,19 +245,19 @@ def test_limits_hold_on_the_own_machine(code, limits, ending):
 
 
 def test_an_unfetched_job_outlasts_the_history_of_others(tmp_path, monkeypatch):
-    with closing(History(str(tmp_path))) as history:
+    with closing(ProjectHistory(str(tmp_path))) as history:
         for topic in ("job aaaa", "job aaaa results", "job bbbb"):
             history.put(topic, {b"": b""})
         note_unfetched(history, "aaaa")
     later = SimpleNamespace(time=lambda: time.time() + 380 * 86_400)
     monkeypatch.setattr(history_module, "time", later)
-    with closing(History(str(tmp_path))) as history:
+    with closing(ProjectHistory(str(tmp_path))) as history:
         assert history.list_topics("job *") == ["job aaaa", "job aaaa results", "job unfetched"]
 
 
 def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
     (folder := tmp_path / "project").mkdir()
-    consent = Consent(bytes(folder))
+    consent = FolderConsent(bytes(folder))
     hidden = Extra(ExtraKind.HIDDEN, bytes(folder / ".data"))
     consent.record(["agreed", "new"], [hidden], is_agreed=True)
     with closing(Project(str(folder))) as project:

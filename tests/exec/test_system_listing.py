@@ -10,16 +10,16 @@ import threading
 import pytest
 
 from econode.exec.formats import messages
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 from econode.exec.formats.messages import Done
-from econode.exec.formats.system_messages import BLOCK_BYTES, ListedFile, Reads, Supply
-from econode.exec.link import Seller
-from econode.exec.pack.system_supply import Supplier
+from econode.exec.formats.system_messages import BLOCK_BYTES, Reads, Supply, SystemFileIndex
+from econode.exec.link import SellerLink
+from econode.exec.pack.system_supply import SystemSupplier
 from econode.exec.system import listings
 from econode.exec.system.installations import Installations
 from econode.exec.system.listings import PartCache
-from econode.exec.system.packages import Packages
-from econode.exec.system.parts import Part, PartKind
+from econode.exec.system.packages import SystemPackages
+from econode.exec.system.parts import PartKind, SystemFolder
 from econode.exec.system.reading import ListedPart
 from econode.problem import Problem
 from tests.exec.home_system import TOKEN
@@ -51,11 +51,11 @@ def record(name, files, is_own=False):
 
 
 def list_part(root, name, kind):
-    cache = PartCache(Part(bytes(root / name), kind))
-    return ListedPart(cache, cache.renew(Packages(str(root)), lambda _: lambda _: None))
+    cache = PartCache(SystemFolder(bytes(root / name), kind))
+    return ListedPart(cache, cache.renew(SystemPackages(str(root)), lambda _: lambda _: None))
 
 
-def list_names(part, kind=Kind.FILE):
+def list_names(part, kind=EntryKind.FILE):
     return {os.fsdecode(entry.path) for entry in part.entries if entry.kind is kind}
 
 
@@ -67,7 +67,7 @@ def root(tmp_path, monkeypatch):
     os.umask(umask)
 
 
-class GreedySeller(Seller):
+class GreedySeller(SellerLink):
     """Asks for every index of every listing, and for some that no listing has."""
 
     def __init__(self, parts, **_):
@@ -87,7 +87,9 @@ class GreedySeller(Seller):
             else:
                 self.is_asked.set()
                 ids = [bytes(24), *(part.id for part in self.parts)]
-                yield Reads(1, tuple(ListedFile(x, index) for x in ids for index in range(100)))
+                yield Reads(
+                    1, tuple(SystemFileIndex(x, index) for x in ids for index in range(100))
+                )
 
 
 def test_a_seller_that_asks_for_everything_gets_no_secret(root, monkeypatch):
@@ -121,7 +123,7 @@ def test_a_seller_that_asks_for_everything_gets_no_secret(root, monkeypatch):
     (root / "usr/lib/folder").symlink_to(root / "home/ann")
     seller = GreedySeller(parts)
     monkeypatch.setattr("econode.exec.pack.system_supply.replace", lambda seller, **_: seller)
-    supplier = Supplier(seller, parts, None)
+    supplier = SystemSupplier(seller, parts, None)
     supplier.start()
     listed = sum(bool(entry.recipe) for part in parts for entry in part.entries)
     wait_until(
@@ -133,7 +135,7 @@ def test_a_seller_that_asks_for_everything_gets_no_secret(root, monkeypatch):
     assert got == {*public.values(), status}
     assert sum(len(supply.changed) for supply in seller.supplies) == len(late)
     assert parts[1].summary.stayed == [b"edited.conf", b"to-file"]
-    links = {x.content for x in parts[1].entries if x.kind is Kind.LINK}
+    links = {x.content for x in parts[1].entries if x.kind is EntryKind.LINK}
     assert links == {b"/proc/self/mounts", b"/run/container/stayed/0", b"/run/container/stayed/1"}
 
 
@@ -346,8 +348,8 @@ def test_openssls_headers_and_tcls_modules_are_no_secrets(root):
 def test_a_file_that_no_seller_takes_is_refused_before_it_is_read(root):
     write(root, {"opt/tool/model.bin": ""})
     os.truncate(root / "opt/tool/model.bin", 65 << 30)
-    cache = PartCache(Part(bytes(root / "opt/tool"), PartKind.INSTALLATION))
+    cache = PartCache(SystemFolder(bytes(root / "opt/tool"), PartKind.INSTALLATION))
     with pytest.raises(Problem, match="at most 64 GiB"):
-        cache.renew(Packages(str(root)), lambda _: pytest.fail("it is being read"))
+        cache.renew(SystemPackages(str(root)), lambda _: pytest.fail("it is being read"))
     write(root, {"opt/tool/.econodeignore": "model.bin"})
     assert "model.bin" not in list_names(list_part(root, "opt/tool", PartKind.INSTALLATION))

@@ -7,8 +7,13 @@ from unittest.mock import Mock
 import pytest
 
 from econode.exec.folders.chunking import cut_bytes
-from econode.exec.formats.manifest import Entry, Kind, encode_manifest, make_key
-from econode.exec.formats.system_messages import BLOCK_BYTES, Block, ListedFile, SystemPart
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, encode_manifest, make_key
+from econode.exec.formats.system_messages import (
+    BLOCK_BYTES,
+    SystemBlock,
+    SystemFileIndex,
+    SystemPart,
+)
 from identity.errors import InvalidSchema
 from node.exec.seller.lazy_files import LazyFiles, LazyPart, Wants
 from node.exec.system.store import SystemStore
@@ -22,7 +27,9 @@ def cut(data):
 
 
 def make_entry(name, data, modified_ns=10**9):
-    return Entry(name, Kind.FILE, b"".join(map(make_key, cut(data))), 0o644, modified_ns)
+    return ManifestEntry(
+        name, EntryKind.FILE, b"".join(map(make_key, cut(data))), 0o644, modified_ns
+    )
 
 
 class Shop:
@@ -41,7 +48,7 @@ class Shop:
         return self.store.adopt(SystemPart(b"/usr", recipe))
 
     def put(self, listing, index, data, numbers=None):
-        blocks = [Block(ListedFile(listing.id, index), *x) for x in enumerate(cut(data))]
+        blocks = [SystemBlock(SystemFileIndex(listing.id, index), *x) for x in enumerate(cut(data))]
         blocks = blocks if numbers is None else [blocks[number] for number in numbers]
         self.store.put(blocks, [listing] * len(blocks))
 
@@ -136,7 +143,7 @@ def test_a_part_needs_a_path_at_which_it_could_be_mounted(shop, target):
 
 
 def test_long_links_count_as_the_disk_counts_them(shop):
-    links = [Entry(b"%03d" % number, Kind.LINK, b"x" * 100) for number in range(500)]
+    links = [ManifestEntry(b"%03d" % number, EntryKind.LINK, b"x" * 100) for number in range(500)]
     tree = shop.store.write_tree(shop.adopt(*links), b"/usr", 1 << 30)
     assert shop.store.count_bytes() >= sum(512 * x.lstat().st_blocks for x in tree.iterdir())
 
@@ -169,7 +176,7 @@ async def test_a_file_is_asked_for_again_until_it_has_come(shop, nursery, monkey
     files._note_miss(0, 0)
     nursery.start_soon(files.watch)
     await until(lambda: len(asked) > 2)
-    assert {reads.needed for reads in asked} == {(ListedFile(listing.id, 0),)}
+    assert {reads.needed for reads in asked} == {(SystemFileIndex(listing.id, 0),)}
     run.set_phase.assert_called_with("it waits for a file from your machine: /opt/a/a", "file")
     shop.put(listing, 0, LARGE)
     files.note_supply()

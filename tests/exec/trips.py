@@ -12,21 +12,21 @@ from pathlib import Path
 import pytest
 
 from econode.exec.deliver.failure_hints import FailureHints
-from econode.exec.deliver.reporter import Reporter
+from econode.exec.deliver.reporter import JobReporter
 from econode.exec.describe.options import Options
 from econode.exec.describe.proposals import propose_named
-from econode.exec.describe.variables import Variables, read_terms
+from econode.exec.describe.variables import CommandVariables, read_terms
 from econode.exec.display import Display
 from econode.exec.folders.baseline import GitView, load_baseline
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.accepting import Acceptance
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run, RunEnd
+from econode.exec.folders.receiving.judging import DeliveredRun, RunEnd
 from econode.exec.folders.scope import ExtraKind
-from econode.exec.folders.sending.consent import Consent, note_sellers
+from econode.exec.folders.sending.consent import FolderConsent, note_sellers
 from econode.exec.folders.sending.shipment import Shipment, pack
 from econode.exec.formats.manifest import count_bytes, list_keys
-from econode.exec.pack.question import Question
+from econode.exec.pack.question import ConsentQuestion
 from node.exec.folders.checkout import Checkout, check_tree
 from node.exec.folders.chunk_store import ChunkStore
 
@@ -96,7 +96,7 @@ class Screen(Display):
 
 
 @dataclass
-class Job:
+class TripJob:
     id: str
     seller: str
     shipment: Shipment
@@ -126,11 +126,11 @@ class Trip:
     def send(self, seller="bob", within="", job="", **options):
         """Begin a job. Returns the bytes that the seller lacked."""
         typed = [(ExtraKind(kind), path) for kind, path in options.items()]
-        consent = Consent(bytes(self.home / within), typed)
+        consent = FolderConsent(bytes(self.home / within), typed)
         consent.token = self.token
         propose_named(consent, self.argv)
-        self.variables = Variables(read_terms(Options(argv=self.argv), consent), self.argv)
-        shipment = Question(
+        self.variables = CommandVariables(read_terms(Options(argv=self.argv), consent), self.argv)
+        shipment = ConsentQuestion(
             self.screen,
             consent,
             {seller: seller},
@@ -158,7 +158,7 @@ class Trip:
         chunks = shipment.open_chunks(shipment.entries.values()).read(keys)
         self.store.put(dict(zip(keys, chunks, strict=True)))
         job = job or f"j{next(self.numbers)}"
-        self.job = Job(job, seller, shipment, self.check_out(shipment))
+        self.job = TripJob(job, seller, shipment, self.check_out(shipment))
         shipment.baseline.save(history, self.job.id)
         return count_bytes(b"".join(keys))
 
@@ -194,7 +194,9 @@ class Trip:
         baseline = (
             job.shipment.baseline if job.part else load_baseline(self.project.history, job.id)
         )
-        delivery = Delivery(self.project, Run(job.id, job.seller, is_trusted, baseline, job.part))
+        delivery = Delivery(
+            self.project, DeliveredRun(job.id, job.seller, is_trusted, baseline, job.part)
+        )
         delivery.deliver(changes, download, end=end)
         return delivery.report
 
@@ -205,7 +207,7 @@ class Trip:
     @property
     def reporter(self):
         working_folder = self.job.shipment.scope.working_folder
-        return Reporter(self.screen, self.project, self.job.id, working_folder)
+        return JobReporter(self.screen, self.project, self.job.id, working_folder)
 
     def exit(self, script, **options):
         """The exit code of a run whose command succeeds."""

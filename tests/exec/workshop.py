@@ -14,9 +14,9 @@ from econode.exec.formats import messages
 from econode.exec.formats.manifest import encode_manifest, make_key, split_keys
 from econode.exec.formats.messages import STDERR, STDOUT
 from econode.exec.formats.states import RunState
-from econode.exec.workspaces.step import Step, StepOptions
+from econode.exec.workspaces.step import StepOptions, WorkspaceStep
 from node.exec.seller.steps.step_requests import StepServer, _Host
-from node.exec.seller.storage import Space
+from node.exec.seller.storage import BuyerStorage
 from node.sandbox.containers import steps
 from tests.exec.trips import OPENED, Trip
 
@@ -25,7 +25,7 @@ class PlainSteps(steps.Steps):
     """Runs each step to its end at once, in the seller's copy."""
 
     async def start(self, command, has_input, is_merged):
-        step = steps.Step(None)
+        step = steps.StartedStep(None)
         with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
             files = {STDOUT: output, STDERR: errors}
             streams = {"stdout": output, "stderr": errors}
@@ -53,7 +53,7 @@ class Workshop:
         self.link = SimpleNamespace(job=trip.job.id)
         self.files = WorkspaceFiles(trip.project, trip.job.id)
         scratch = trip.home.with_name("scratch")
-        self.space = Space(scratch, {})
+        self.space = BuyerStorage(scratch, {})
         OPENED.callback(self.space.store.close)
         self.space.store = trip.store
         (scratch / "steps").mkdir()
@@ -99,7 +99,9 @@ class Workshop:
     def step(self, script):
         self.output.clear()
         command = SimpleNamespace(seller=self, run=bytes(16))
-        Step(command, self.files, self.trip.screen).run(StepOptions(["sh", "-c", script]), list)
+        WorkspaceStep(command, self.files, self.trip.screen).run(
+            StepOptions(["sh", "-c", script]), list
+        )
         return self.output.decode(), self.trip.screen.read()
 
     def accept(self):

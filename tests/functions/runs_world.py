@@ -1,5 +1,5 @@
-"""Long runs in the simulator of calls: a ware that records its starts, and a program that resends
-its packs after its node's restart, as the Executor does."""
+"""Long runs in the simulator of calls: a product that records its starts, and a program that
+resends its packs after its node's restart, as the Executor does."""
 
 from collections import Counter
 from functools import lru_cache, partial
@@ -9,18 +9,18 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from econode.formats.direct_packs import Head, decode_input, encode_input
+from econode.formats.direct_packs import PackHead, decode_input, encode_input
 from econode.schemas.jobs import JobOrder
-from node.calls import bought_runs, deals, sold_runs, sold_upkeep
+from node.calls import bought_runs, sold_runs, sold_upkeep, suppliers
 from node.calls.buyer import Buyer
 from node.calls.prepayments import Prepayments
-from node.calls.seller import Seller
+from node.calls.seller import CallSeller
 from node.calls.spending import Spending
 from node.functions import purchases
-from node.functions.purchases import Purchase, Purchases
-from node.functions.sellers import Sellers
+from node.functions.purchases import PackPurchase, PackPurchases
+from node.functions.sellers import FunctionSellerList
 from node.machine.beat import read_trio_ms
-from node.machine.turn import Turn
+from node.machine.turn import PackTurns
 from node.problem import Problem
 from node.services.agreed_prices import AgreedPrices
 from node.services.files import Files
@@ -29,7 +29,7 @@ from protocols.calls.messages import PIECE_BYTES_MAX
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
 from tests.calls.world import pass_time
-from tests.functions.test_waves import RUN, WARE, make_sellers
+from tests.functions.test_waves import PRODUCT, RUN, make_sellers
 
 RATE, WEEK_MS = 100, 7 * 86_400_000
 make_meter = partial(TimeMeter, read_ms=read_trio_ms)
@@ -41,7 +41,7 @@ def virtual_clocks(monkeypatch):
         await trio.lowlevel.checkpoint()
         return function(*arguments)
 
-    for module in (bought_runs, deals, sold_runs, sold_upkeep, purchases):
+    for module in (bought_runs, suppliers, sold_runs, sold_upkeep, purchases):
         monkeypatch.setattr(module, "read_clock_ms", read_trio_ms)
     monkeypatch.setattr(bought_runs, "read_elapsed_ms", read_trio_ms)
     monkeypatch.setattr(purchases, "_make_meter", make_meter)
@@ -73,7 +73,7 @@ class Story:
 
     @property
     def seller(self):
-        return self.sim.nodes["m1"].services[Seller]
+        return self.sim.nodes["m1"].services[CallSeller]
 
     @property
     def worked(self):
@@ -82,7 +82,7 @@ class Story:
     async def run(self, work):
         (item,) = decode_input(work.data)[1]
         self.starts[item[0]] += 1
-        work.turn = Turn(work.limit_ms / 1_000)
+        work.turn = PackTurns(work.limit_ms / 1_000)
         self.turns.append(work.turn)
         with work.turn.measure():
             while work.turn.used_s < self.seconds:
@@ -93,21 +93,23 @@ class Story:
         kinds = Buyer, Prepayments, Spending, Jobs, AgreedPrices
         services = {kind: self.alice[kind] for kind in kinds}
         keys = [self.sim.world.keys[name] for name in self.sim._models]
-        market = services[Buyer].get_market(WARE, self.name, lambda: keys)
+        market = services[Buyer].get_market(PRODUCT, self.name, lambda: keys)
         services[Buyer].finder.request_quotes(market)
         services[Files] = SimpleNamespace(store=None)
-        sellers = services[Sellers] = make_sellers({})
+        sellers = services[FunctionSellerList] = make_sellers({})
         sellers.get_market, sellers.judge = lambda _: market, lambda *_: ""
-        return Purchases(SimpleNamespace(**{**vars(self.sim.nodes["alice"]), "services": services}))
+        return PackPurchases(
+            SimpleNamespace(**{**vars(self.sim.nodes["alice"]), "services": services})
+        )
 
     async def buy(self, number=1, is_kept=False):
         """Buy a call with an allowance of 5 s, and check its result. Raises Problem."""
         item = bytes([number]) * (2 * PIECE_BYTES_MAX + 99)
-        data = encode_input(Head(5_000, 0, 1), [item])
+        data = encode_input(PackHead(5_000, 0, 1), [item])
         shop = self._open_shop()
         await pass_time(1)
         terms = bytes([number]) * 16, WEEK_MS, is_kept, self.notices.append
-        purchase = Purchase(RUN, WARE, self.sim.world.keys["m1"], data, 1_000, *terms)
+        purchase = PackPurchase(RUN, PRODUCT, self.sim.world.keys["m1"], data, 1_000, *terms)
         assert b"".join(await shop.buy(purchase)) == make_result(item)
         shop.finish(purchase, 0)
 
@@ -132,7 +134,7 @@ class Story:
         if name not in self.sim.ends:
             return
         if name == "alice":  # a killed process writes nothing more
-            self.alice[Buyer].deals.runs._is_read = False
+            self.alice[Buyer].suppliers.runs._is_read = False
             for exchange in self.alice[Buyer].runs.list_exchanges():
                 exchange.payer.release()
             for scope in self._scopes:

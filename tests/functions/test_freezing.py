@@ -12,7 +12,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.machine.turn import Turn
+from node.machine.turn import PackTurns
 from tests.functions.native.seller import SPEC, needs_landlock, read_result, selling
 from tests.waiting import until
 
@@ -72,7 +72,7 @@ async def freeze(seller, turn):
 
 
 async def test_a_frozen_call_outlasts_its_limits_and_can_be_cancelled(tmp_path, clock):
-    turn, outcomes = Turn(60), []
+    turn, outcomes = PackTurns(60), []
     async with selling(tmp_path) as seller:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run_turn, seller, turn, outcomes)

@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from trio.testing import wait_all_tasks_blocked
 
-from econode.formats.direct_packs import FRAME, FrameParser, Head, encode_input
+from econode.formats.direct_packs import FRAME, FrameParser, PackHead, encode_input
 from identity.errors import InvalidBytes
-from node.functions.turns import Turns
-from node.machine.turn import Turn
+from node.functions.turns import WorkerTurns
+from node.machine.turn import PackTurns
 from node.tasks.jobs.machines import SPANS_MAX, MachineUsage
 from protocols.calls.buying import check_bill
 from protocols.calls.messages import Bill
@@ -24,7 +24,7 @@ RATES = Rates(0, 1, 100)
 @given(st.integers(1, 60_000), st.integers(0, 90_000), st.sampled_from([0.992, 1, 1.008]))
 def test_an_honest_bill_is_accepted_although_the_clocks_drift(allowance_ms, run_ms, drift):
     now = Counter()
-    data = encode_input(Head(allowance_ms, 0, 1), [b"call"])
+    data = encode_input(PackHead(allowance_ms, 0, 1), [b"call"])
     ours = TimeMeter(data, lambda: now["ms"])
     theirs = TimeMeter(data, lambda: int(now["ms"] * drift))
     now["ms"] = run_ms
@@ -35,7 +35,7 @@ def test_an_honest_bill_is_accepted_although_the_clocks_drift(allowance_ms, run_
 @pytest.mark.parametrize(("billed", "is_signed"), [(1_010, True), (1_012, False)])
 def test_a_bill_above_the_buyers_clock_is_not_signed(billed, is_signed):
     times = iter([0, 1_000, 1_000])
-    meter = TimeMeter(encode_input(Head(5_000, 0, 1), [b""]), lambda: next(times))
+    meter = TimeMeter(encode_input(PackHead(5_000, 0, 1), [b""]), lambda: next(times))
     bill = Bill(0, 0, 0, billed)
     if is_signed:
         assert check_bill(bill, RATES, meter) == 100 * billed
@@ -45,8 +45,8 @@ def test_a_bill_above_the_buyers_clock_is_not_signed(billed, is_signed):
 
 
 async def test_the_buyer_with_the_fewest_packs_is_next_and_the_other_is_asked_to_yield(nursery):
-    turns, order = Turns(2), []
-    first, second, third, lone = (Turn(1) for _ in range(4))
+    turns, order = WorkerTurns(2), []
+    first, second, third, lone = (PackTurns(1) for _ in range(4))
 
     async def enter(buyer, turn):
         await turns.enter(buyer, turn)

@@ -11,9 +11,9 @@ from node.calls import bought_runs, sold_upkeep
 from node.calls.buyer import Buyer
 from node.calls.claims import Claims
 from node.calls.debts import Debts
-from node.home.config import Calls, Config
+from node.home.config import CallsConfig, Config
 from node.problem import Problem
-from node.sharing.blocking import Blocking
+from node.sharing.blocking import AccountBlocks
 from protocols.calls import accounts, messages
 from protocols.calls.rates import MICRO, round_up
 from protocols.calls.selling import choose_window
@@ -65,7 +65,7 @@ def check_faults(folder, plan, runs=1, seconds=12, budget=None):
         await pass_time(1)
         sim.tamper, sim._is_ordering = lambda frame: frame, True
         await pass_time(max((length for _, length in plan.values()), default=0) + 5)
-        if runs > 1 or story.alice[Buyer].deals.runs.records:
+        if runs > 1 or story.alice[Buyer].suppliers.runs.records:
             await pass_time(bought_runs.REATTACH_TIMEOUT_SECONDS)
         story.seconds = 1
         await story.insist(99)  # a new session brings the last totals across
@@ -78,7 +78,7 @@ def check_faults(folder, plan, runs=1, seconds=12, budget=None):
         assert (runs * seconds + 1) * SECOND <= signed <= story.worked, plan
         assert crashes or (signed, story.seller.billing.lost) == (story.worked, 0), plan
         assert (sim.read_account("m1").owed, story.job.reserved) == (0, 0), plan
-        assert [*story.seller.list_runs(), *story.alice[Buyer].deals.runs.records] == [], plan
+        assert [*story.seller.list_runs(), *story.alice[Buyer].suppliers.runs.records] == [], plan
         assert list(folder.glob("m1/call-results/*")) == [], plan
 
     folder.mkdir()
@@ -157,7 +157,7 @@ def test_a_run_outlasts_its_cover_and_its_result_a_restart_of_the_seller(tmp_pat
 
 def test_without_credit_a_run_is_frozen_at_the_end_of_its_cover(tmp_path):
     async def act(story):
-        story.sim.nodes["m1"].config = Config(calls=Calls(on_account_max=0))
+        story.sim.nodes["m1"].config = Config(calls=CallsConfig(on_account_max=0))
         await story.cut(500)
         assert story.turns[0].used_s == pytest.approx(10 * story.sim.read_cover(), abs=1)
 
@@ -294,7 +294,7 @@ def test_an_unfetched_result_expires(tmp_path, monkeypatch):
 
 def test_a_result_beyond_the_quota_waits_in_memory(tmp_path):
     async def act(story):
-        story.sim.nodes["m1"].config = Config(calls=Calls(result_bytes_max=1_000))
+        story.sim.nodes["m1"].config = Config(calls=CallsConfig(result_bytes_max=1_000))
         await story.cut(100)
         assert "result_bytes_max" in story.seller.list_warnings()[0]
         assert list(tmp_path.glob("m1/call-results/*")) == []
@@ -363,7 +363,7 @@ def read_free(sim, name):
 
 def test_a_new_buyer_works_on_account_up_to_the_limit_and_settles_once(tmp_path):
     async def tell(sim, call):
-        sim.nodes["m1"].config = Config(calls=Calls(on_account_max=50))
+        sim.nodes["m1"].config = Config(calls=CallsConfig(on_account_max=50))
         sim._is_ordering, before = False, read_free(sim, "m1")
         for _ in range(3):
             await call()
@@ -400,7 +400,7 @@ def test_an_account_that_does_not_settle_gets_no_more_until_it_does(tmp_path, mo
 
 
 def test_only_keys_that_a_debtor_has_paid_since_are_its_own():
-    blocking = Blocking.__new__(Blocking)
+    blocking = AccountBlocks.__new__(AccountBlocks)
     blocking.payers = {b"debtor": None, b"old": b"debtor"}
     blocking.payers |= {b"new": b"debtor", b"newer": b"new", b"friend": b"old"}
     keys = [key for key in blocking.payers if blocking.is_new_key(key, b"debtor", 2)]

@@ -7,19 +7,19 @@ import pytest
 import trio
 
 from crdt.facts.resources import Needs, Resources
-from econode.formats.direct_packs import Head, encode_input
+from econode.formats.direct_packs import PackHead, encode_input
 from econode.schemas.jobs import JobOrder, JobReport
 from node.calls.buyer import Buyer
 from node.calls.prepayments import Prepayments
+from node.calls.products import Products
 from node.calls.spending import Spending
-from node.calls.wares import Wares
 from node.functions import purchases
-from node.functions.purchases import Purchase, Purchases
-from node.functions.sellers import Sellers
+from node.functions.purchases import PackPurchase, PackPurchases
+from node.functions.sellers import FunctionSellerList
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.home.config import Config
-from node.home.config_calls import Calls
+from node.home.config_calls import CallsConfig
 from node.machine.beat import read_trio_ms
 from node.problem import Problem
 from node.schemas.tokens import TokenOrder
@@ -27,7 +27,7 @@ from node.services.agreed_prices import AgreedPrices
 from node.services.files import Files
 from node.tasks.jobs.service import Jobs
 from protocols.calls.rates import MICRO, Rates
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.calls.tabs import UNSPENT_MAX
 from protocols.calls.timed import TimeMeter
 from protocols.ledger.operations.operation import Transfer
@@ -35,18 +35,19 @@ from tests.calls.test_cheats import play
 from tests.calls.test_worlds import repeatable  # noqa: F401
 from tests.calls.world import pass_time
 
-WARE, RUN, ASKED_MS = b"w" * 32, "ab" * 16, 600_000
+PRODUCT, RUN, ASKED_MS = b"w" * 32, "ab" * 16, 600_000
 make_meter = partial(TimeMeter, read_ms=read_trio_ms)
 
 
 def make_sellers(machines):
-    sellers = Sellers.__new__(Sellers)
+    sellers = FunctionSellerList.__new__(FunctionSellerList)
     sellers._listings = SimpleNamespace(find_resources=machines.get)
     return sellers
 
 
 class Partner:
-    """The ware of m1, whose packs take `run_ms` at 0.1 credits a second, and Alice's job there."""
+    """The product of m1, whose packs take `run_ms` at 0.1 credits a second, and Alice's job
+    there."""
 
     name, rates = "functions", Rates(0, 0, 100)
 
@@ -55,7 +56,7 @@ class Partner:
         self.running = self.running_max = 0
         self.key = sim.world.keys["m1"]
         sim._models["m1"] = self
-        sim.nodes["m1"].services[Wares].is_timed = lambda _: True
+        sim.nodes["m1"].services[Products].is_timed = lambda _: True
 
     async def run(self, work):
         self.running += 1
@@ -70,18 +71,18 @@ class Partner:
         node = self.sim.nodes["alice"]
         node.main.is_trading = self.sim._is_ordering
         services = {x: node.services[x] for x in (Buyer, Prepayments, Spending, AgreedPrices)}
-        market = services[Buyer].get_market(WARE, self.name, lambda: [self.key])
+        market = services[Buyer].get_market(PRODUCT, self.name, lambda: [self.key])
         services[Buyer].finder.request_quotes(market)
         await pass_time(1)
         services[Files], services[Jobs] = SimpleNamespace(store=None), Jobs(node)
-        sellers = services[Sellers] = make_sellers({})
+        sellers = services[FunctionSellerList] = make_sellers({})
         sellers.get_market, sellers.judge = lambda _: market, lambda *_: ""
         grant = ASKER.get() and ASKER.get().grant.id
         job = services[Jobs].begin(b"job", grant, JobOrder(RUN, "job", budget=budget))
         job.record.report = JobReport(RUN, total=count)
-        shop = Purchases(SimpleNamespace(**{**vars(node), "services": services}))
-        data = encode_input(Head(ASKED_MS, 0, 1, cores), [b"call"])
-        packs = [Purchase(RUN, WARE, self.key, data, 1_000) for _ in range(count)]
+        shop = PackPurchases(SimpleNamespace(**{**vars(node), "services": services}))
+        data = encode_input(PackHead(ASKED_MS, 0, 1, cores), [b"call"])
+        packs = [PackPurchase(RUN, PRODUCT, self.key, data, 1_000) for _ in range(count)]
         self.refusals = []
 
         async def send(pack):
@@ -124,13 +125,13 @@ def test_cover_that_cannot_grow_is_divided_among_the_slots(tmp_path, cause):
     async def story(sim, _):
         partner = Partner(sim, 64, 2_000)
         if cause == "limit":
-            sim.nodes["alice"].config = Config(calls=Calls(prepaid_max=300))
+            sim.nodes["alice"].config = Config(calls=CallsConfig(prepaid_max=300))
         elif cause == "poor":
             free = sim.world.state.stake.get(sim.world.keys["alice"], "free")
             await sim._submit("alice", Transfer(partner.key, free - 500))
         elif cause == "no committee":
             await partner.buy(1)
-            sim.nodes["m1"].config = Config(calls=Calls(on_account_max=0))
+            sim.nodes["m1"].config = Config(calls=CallsConfig(on_account_max=0))
             sim._is_ordering = False
         allowances = [pack.allowance_ms for pack in await partner.buy(64)]
         assert partner.running_max == len(allowances) == 64
@@ -204,4 +205,4 @@ def test_a_pack_pays_for_its_cores(tmp_path):
 )
 def test_slots_follow_the_needs(needs, slots):
     sellers = make_sellers({b"m1": Resources(50, 100, 32)})
-    assert sellers.count_slots(SellerRecord(b"m1", slots=16), needs) == slots
+    assert sellers.count_slots(CallExperience(b"m1", slots=16), needs) == slots

@@ -22,11 +22,11 @@ from econode.formats import compression
 from identity import schema
 from identity.keys import PrivateKey
 from node.api.request_lines import read_request
-from node.calls.exchanges import Paid, Unpaid
-from node.calls.orders import Receipt
+from node.calls.exchanges import BilledCall, Unpaid
+from node.calls.orders import CallReceipt
+from node.calls.products import CallWork
 from node.calls.record_file import decode_record
 from node.calls.sold_ceiling import SoldCeiling
-from node.calls.wares import Work
 from node.models.forwarding import drop_unknown, make_request
 from node.models.message_events import MessageEvents
 from node.models.message_requests import translate_message
@@ -36,7 +36,7 @@ from node.models.server_errors import read_rejection
 from node.models.usage import build_report
 from protocols.agents.ranking.reports import Report, Reports
 from protocols.calls import messages
-from protocols.calls.accounts import Account
+from protocols.calls.accounts import CallAccount
 from protocols.calls.listing import SellerListing
 from protocols.calls.metering import Limits, TokenMeter, decode_request, join_request
 from protocols.calls.rates import Rates
@@ -75,11 +75,11 @@ def make_messages():
 
 def read_record(data):
     """A stored record. It gets a right checksum, so that the decoder is reached."""
-    decode_record(zlib.crc32(data).to_bytes(4) + data, Account)
+    decode_record(zlib.crc32(data).to_bytes(4) + data, CallAccount)
 
 
 def make_records():
-    return [schema.encode(Account(SELLER, SELLER, b"total", 5))]
+    return [schema.encode(CallAccount(SELLER, SELLER, b"total", 5))]
 
 
 def meter_call(data):
@@ -105,7 +105,7 @@ def translate_response(data):
     chat, tools = translate_request(asked, {}.get)
     meter = TokenMeter(join_request("chat/completions", drop_unknown(chat.body)[0]))
     make_request(meter, "m")
-    receipt = Receipt(SELLER, Paid(0, 0, 0), meter.feed(output))
+    receipt = CallReceipt(SELLER, BilledCall(0, 0, 0), meter.feed(output))
     whole = ResponseEvents(asked, tools, list).encode_unstreamed(receipt)
     assert msgspec.json.decode(whole)["model"] == asked["model"]
 
@@ -116,7 +116,7 @@ def translate_messages(data):
     asked = decode_request(msgspec.json.Decoder(dict), request)
     meter = TokenMeter(join_request("chat/completions", translate_message(asked).body))
     make_request(meter, "m")
-    events, receipt = MessageEvents(asked), Receipt(SELLER, Paid(0, 0, 0), [])
+    events, receipt = MessageEvents(asked), CallReceipt(SELLER, BilledCall(0, 0, 0), [])
     assert (events.convert_lines(meter.feed(output)) + events.end(receipt)).count(
         b"event: message_stop\n"
     )
@@ -132,13 +132,13 @@ def pass_message(data):
             lines.extend(meter.feed(piece))
 
         # Without a budget, a whole answer is joined from the stream.
-        work = Work(SELLER, request, meter, emit, ceiling=SoldCeiling(1 << 62, 0))
+        work = CallWork(SELLER, request, meter, emit, ceiling=SoldCeiling(1 << 62, 0))
         await Upstream(stream, engine="llamacpp").model.run(work)
 
     lines = []
     with ThreadPoolExecutor(1) as thread:  # the caller's thread runs trio already
         thread.submit(trio.run, ask).result()
-    receipt = Receipt(SELLER, Paid(0, 0, 0), lines)
+    receipt = CallReceipt(SELLER, BilledCall(0, 0, 0), lines)
     events = MessageEvents({})
     assert (events.convert_lines(lines) + events.end(receipt)).count(b"event: message_stop\n") == 1
     MessageEvents({}).encode_unstreamed(receipt)
@@ -168,7 +168,10 @@ def read_server(data):
         assert work.discount <= 1_000 * work.count_units()[0]
 
     read_rejection(Unpaid("", report=data))
-    assert build_report(Receipt(SELLER, Paid(0, 1, 1, data), []))["usage"]["total_tokens"] >= 2
+    assert (
+        build_report(CallReceipt(SELLER, BilledCall(0, 1, 1, data), []))["usage"]["total_tokens"]
+        >= 2
+    )
     with ThreadPoolExecutor(1) as thread:  # the caller's thread runs trio already
         thread.submit(trio.run, ask).result()
 

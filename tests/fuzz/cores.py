@@ -10,21 +10,21 @@ from typing import Any
 from crdt.antientropy import AntiEntropy
 from crdt.directory import Directory
 from crdt.exchange import AntiEntropyMessage
-from crdt.replica import Change
+from crdt.replica import MergeEffect
 from devnet.vectors.fixtures.places import CLIENT, MEMBERS
 from devnet.vectors.traces.consensus_traces import GENESIS, HERO
-from devnet.vectors.traces.party import Party
+from devnet.vectors.traces.party import TracedMember
 from identity.errors import InvalidBytes
 from node.network.links.framing import FrameSplitter
 from protocols.messages import CommitteeMessage
 from protocols.network.blob_messages import (
     CHUNK_BYTES,
     Action,
-    Answer,
+    BlobOfferAnswer,
     Complete,
     Lookup,
     Measure,
-    Read,
+    ReadBlobPart,
 )
 from protocols.network.blob_messages import Message as BlobMessage
 from protocols.network.blobs import BlobTransfers
@@ -51,7 +51,7 @@ def deliver(stream: bytes, kind: Any, handle: Callable[[int, Any], object]) -> N
                 handle(number, message)
 
 
-def hear(party: Party, stream: bytes) -> None:
+def hear(party: TracedMember, stream: bytes) -> None:
     """Let members, and one who is none, send these frames in turn."""
 
     def handle(number: int, message: Any) -> None:
@@ -68,14 +68,14 @@ def hear(party: Party, stream: bytes) -> None:
 
 def hear_consensus(stream: bytes) -> None:
     """A member at the beginning of its committee."""
-    party = Party(GENESIS, MEMBERS[HERO])
+    party = TracedMember(GENESIS, MEMBERS[HERO])
     party.seat.restore((), NOW_MS)
     hear(party, stream)
 
 
 def hear_state(stream: bytes) -> None:
     """A member that is far behind, and looks for a state."""
-    party = Party(GENESIS, MEMBERS[HERO])
+    party = TracedMember(GENESIS, MEMBERS[HERO])
     party.seat.restore((), NOW_MS)
     party.seat.catch_up.transfer.seek(1, NOW_MS, Step())
     hear(party, stream)
@@ -85,7 +85,7 @@ def hear_logs(stream: bytes) -> None:
     """A peer that holds no logs yet, and folds those that it is given into its directory."""
     directory, replica = Directory(), make_replica()
 
-    def fold(change: Change) -> None:
+    def fold(change: MergeEffect) -> None:
         if change.begun is not None:
             author = change.begun.entry.header.author
             directory.begin(author, replica.get_start(author))
@@ -122,8 +122,8 @@ def _serve(transfers: BlobTransfers, actions: list[Action]) -> None:
         done += 1
         match todo.pop(0):
             case Lookup(peer, digest):
-                todo += transfers.looked_up(peer, digest, Answer.WANTED, NOW_MS)
-            case Read(peer, digest, offset, size):
+                todo += transfers.looked_up(peer, digest, BlobOfferAnswer.WANTED, NOW_MS)
+            case ReadBlobPart(peer, digest, offset, size):
                 data = b"x" if digest == HELD else None
                 todo += transfers.read_done(peer, digest, offset, size, data)
             case Measure(peer, digest):

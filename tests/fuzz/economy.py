@@ -5,7 +5,7 @@ If it did, it would fail on every member at once.
 
 from functools import cache, partial
 
-from devnet.sim.market.crowd import Crowd
+from devnet.sim.market.crowd import HonestMarket
 from devnet.vectors.cases import CASE_BYTES_MAX, StepCase
 from devnet.vectors.checks.check_cases import load_request, read_genesis
 from devnet.vectors.fixtures.kinds import list_kinds
@@ -19,7 +19,7 @@ from protocols.ledger.books import Books
 from protocols.ledger.briefs.briefer import Briefer
 from protocols.ledger.briefs.content import Brief, HistoryPage, MemberAnswer
 from protocols.ledger.briefs.excerpt import Excerpt
-from protocols.ledger.briefs.follower import Follower
+from protocols.ledger.briefs.follower import BriefFollower
 from protocols.ledger.briefs.messages import Subscribed, WantBriefs, split
 from protocols.ledger.chain import Chain
 from protocols.ledger.operations.operation import OPERATION_KIND, STATEMENT_EPOCH, Accuse
@@ -117,7 +117,7 @@ def load_state(data: bytes) -> None:
 @cache
 def _brief_buyer():
     """A market in the middle of its auctions, and the whole brief of its buyer."""
-    crowd = Crowd()
+    crowd = HonestMarket()
     crowd.hire([(20_000, 100)] * 2)
     crowd.open(1)
     crowd.answer()
@@ -153,7 +153,7 @@ def follow_members(data: bytes) -> None:
     the history that leads to one, or the ends of epochs."""
     crowd, brief = _brief_buyer()
     committee, step = crowd.state.committee, data[0] % 3 if data else 0
-    follower = Follower(committee, crowd.buyer, 1)
+    follower = BriefFollower(committee, crowd.buyer, 1)
 
     def tell(kind, number, told):
         for member in committee.members:

@@ -7,7 +7,7 @@ from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from protocols.membership.machines import messages
 from protocols.membership.machines.records import KINDS, MachineAdded, MachineRemoved, sign_change
-from protocols.membership.machines.roster import MachineGroup, Roster
+from protocols.membership.machines.roster import MachineGroup, MachineRoster
 
 KEY = PrivateKey(b"m" * 32)
 GROUP = MachineGroup(bytes(32), KEY.public)
@@ -20,11 +20,11 @@ def read_message(data):
     for kind in KINDS:
         signed = envelope.sign(KEY, envelope.Context(GROUP.id, bytes(16), 0, kind), data).data
         with suppress(InvalidBytes):
-            roster = Roster(GROUP, [RECORDS[0], signed])
+            roster = MachineRoster(GROUP, [RECORDS[0], signed])
             assert roster.removed.isdisjoint(roster.machines)
     message = messages.decode_machine_message(data)
     if isinstance(message, messages.MachinesRecords):
-        Roster(GROUP, message.records)
+        MachineRoster(GROUP, message.records)
 
 
 def make_messages():

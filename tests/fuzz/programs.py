@@ -14,25 +14,38 @@ import zstandard
 from devnet.vectors.generators.commands import CASES
 from econode.exec.checks.files import FileDiffer
 from econode.exec.formats import messages
-from econode.exec.formats.manifest import Entry, Kind, encode_manifest, make_key
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, encode_manifest, make_key
 from identity.errors import InvalidSchema
 from node.exec.http.archives import UploadedFolder, write_archive
-from node.exec.system.listing import Listing
+from node.exec.system.listing import SystemListing
 from protocols.exec.series import list_busy_cores
 
 
 def make_manifests():
-    entries = [Entry(b"a", Kind.FOLDER), Entry(b"a/b", Kind.FILE, make_key(b"x"), 0o644, 1)]
-    return [encode_manifest([*entries, Entry(b"c", Kind.LINK, b"a"), Entry(b"d", Kind.DELETED)])]
+    entries = [
+        ManifestEntry(b"a", EntryKind.FOLDER),
+        ManifestEntry(b"a/b", EntryKind.FILE, make_key(b"x"), 0o644, 1),
+    ]
+    return [
+        encode_manifest(
+            [
+                *entries,
+                ManifestEntry(b"c", EntryKind.LINK, b"a"),
+                ManifestEntry(b"d", EntryKind.DELETED),
+            ]
+        )
+    ]
 
 
 def make_listings():
-    files = [Entry(b"a/%d" % x, Kind.FILE, make_key(b"%d" % x), 0o644, 1) for x in range(2)]
-    return [encode_manifest([Entry(b"a", Kind.FOLDER, modified_ns=1), *files])]
+    files = [
+        ManifestEntry(b"a/%d" % x, EntryKind.FILE, make_key(b"%d" % x), 0o644, 1) for x in range(2)
+    ]
+    return [encode_manifest([ManifestEntry(b"a", EntryKind.FOLDER, modified_ns=1), *files])]
 
 
 def read_listing(data):
-    listing = Listing(b"", data)
+    listing = SystemListing(b"", data)
     for index, entry in enumerate(listing.entries):
         assert listing.find_index(entry.path) == index
         listing.list_neighbours(index)
@@ -69,7 +82,9 @@ def make_messages():
 
 
 def make_archives():
-    file = Entry("a/é".encode(), Kind.FILE, make_key(b"x"))  # that name needs an extended header
+    file = ManifestEntry(
+        "a/é".encode(), EntryKind.FILE, make_key(b"x")
+    )  # that name needs an extended header
     return [b"".join(write_archive([file], iter([b"x"])))]
 
 

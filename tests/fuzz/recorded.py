@@ -7,7 +7,7 @@ from crdt.facts import EpochBegan, encode_fact
 from crdt.heads import get_head
 from devnet.vectors.fixtures.places import MEMBER_KEYS, MEMBERS
 from devnet.vectors.traces.consensus_traces import GENESIS, HERO, PLACE, seal
-from devnet.vectors.traces.party import Party
+from devnet.vectors.traces.party import TracedMember
 from devnet.vectors.traces.trace_form import ConsensusTrace, MemberStep
 from identity import envelope, schema
 from identity.certificate import Certificate
@@ -29,22 +29,22 @@ from protocols.messages import (
 from protocols.pbft.state_server import give_chunks
 from protocols.router import encode_frame
 from protocols.state_tree import StateTree, compute_digest, cut, hash_chunks
-from protocols.step import Executed, ServeChunks, Step
+from protocols.step import BatchToStore, ServeChunks, Step
 from tests.fuzz.vectors import load_trace
 
 
 @cache
-def follow(name: str) -> tuple[Party, tuple[Executed, ...]]:
+def follow(name: str) -> tuple[TracedMember, tuple[BatchToStore, ...]]:
     """The member of a recorded trace at its end, and the batches that it executed."""
     trace = load_trace(name)
     assert isinstance(trace, ConsensusTrace)
-    party, executed = Party(GENESIS, MEMBERS[HERO]), []
+    party, executed = TracedMember(GENESIS, MEMBERS[HERO]), []
     for step in trace.steps:
         executed += _put(party, step).executed
     return party, tuple(executed)
 
 
-def _put(party: Party, step: MemberStep) -> Step:
+def _put(party: TracedMember, step: MemberStep) -> Step:
     match step.input:
         case "start":
             return party.seat.restore((), step.now_ms)

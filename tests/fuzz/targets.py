@@ -40,14 +40,14 @@ from econode.formats.file_list import (
     decode_with_files,
     encode_with_files,
 )
-from econode.formats.folder_listing import FOLDER, Entry, decode_listing, encode_listing
+from econode.formats.folder_listing import FOLDER, FolderEntry, decode_listing, encode_listing
 from econode.functions.remote.packs import decode_responses
 from econode.machine import environments
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from identity.file_sealing import join_keys, split_keys
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.membership.invitations.founding import BOND, FREE, read_founder
 from node.network.links.framing import FrameSplitter, FrameViolation
 from node.network.links.yamux import YamuxViolation
@@ -55,12 +55,12 @@ from node.problem import Problem
 from node.tasks.logs import decode_report_text
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.ranking.reports import decode_reports
-from protocols.agents.samples import Sample, decode_samples, encode_samples
+from protocols.agents.samples import SampleDigests, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
 from protocols.auction.verify import InvalidResult
 from protocols.calls.listing import decode_seller_listing
 from protocols.calls.messages import decode_call_message
-from protocols.extras.actors.effects import NoRoom, _prepend
+from protocols.extras.actors.effects import ActorRecordFull, _prepend
 from protocols.genesis import (
     Genesis,
     InvalidGenesis,
@@ -70,7 +70,7 @@ from protocols.genesis import (
     parse_genesis,
 )
 from protocols.ledger.evidence import decode_file
-from protocols.ledger.growth.load import Report, decode_load_report, encode_load_report
+from protocols.ledger.growth.load import CommitteeLoad, decode_load_report, encode_load_report
 from protocols.ledger.operations.receipts import check_receipt
 from protocols.ledger.proofs.archive import read_records
 from protocols.ledger.proofs.light import StaleAnchor
@@ -93,7 +93,7 @@ from protocols.network.rendezvous import InvalidReply
 from protocols.tasks.files import messages as file_messages
 from protocols.tasks.task_logs import RunReport, decode_report
 from protocols.tasks.votes.answers import InvalidAnswers, parse_form, unpack
-from protocols.tasks.votes.fold import Vote, count_votes
+from protocols.tasks.votes.fold import WeightedVote, count_votes
 from protocols.tasks.wishes import Wish, decode_wishes, encode_wishes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
 from tests.crdt.logs import record_frames
@@ -214,7 +214,13 @@ def read_answers(data: bytes) -> str | None:
     for form in ("yes,no", "number:1", "text"):
         terms = VoteTerms(parse_form(form), questions=3)
         with suppress(InvalidAnswers):
-            count_votes(terms, [Vote(b"a", PPM, unpack(terms, data)), Vote(b"b", PPM, (None,) * 3)])
+            count_votes(
+                terms,
+                [
+                    WeightedVote(b"a", PPM, unpack(terms, data)),
+                    WeightedVote(b"b", PPM, (None,) * 3),
+                ],
+            )
             found = form
     return found
 
@@ -252,7 +258,12 @@ def make_file_inputs() -> list[bytes]:
 
 
 def make_listings() -> list[bytes]:
-    listing = {"a": FOLDER, "a/b c": FOLDER, "a/b c/ü.csv": Entry(7, 10**18), "z": Entry(0, 0)}
+    listing = {
+        "a": FOLDER,
+        "a/b c": FOLDER,
+        "a/b c/ü.csv": FolderEntry(7, 10**18),
+        "z": FolderEntry(0, 0),
+    }
     return [encode_listing({}), encode_listing(listing)]
 
 
@@ -307,7 +318,7 @@ def read_line_frames(data: bytes) -> int:
 
 
 def make_line_frames() -> list[bytes]:
-    pack = direct_packs.encode_input(direct_packs.Head(30_000, 2_000, 2), [b"one", b""])
+    pack = direct_packs.encode_input(direct_packs.PackHead(30_000, 2_000, 2), [b"one", b""])
     results = pack_format.encode_results(
         [(0, encode_with_files([], b"output")), (1, b"cit has crashed"), (2, b"")]
     )
@@ -397,7 +408,9 @@ TARGETS: dict[str, Target] = {
         decode_prices, (InvalidBytes,), lambda: [encode_prices({NETWORK: Cost(9)})]
     ),
     "published": Target(
-        lambda data: _prepend("topic", data), (NoRoom,), lambda: [b'{"arguments":[1.5,{"a":[]}]}']
+        lambda data: _prepend("topic", data),
+        (ActorRecordFull,),
+        lambda: [b'{"arguments":[1.5,{"a":[]}]}'],
     ),
     "wishes": Target(
         decode_wishes, (InvalidBytes,), lambda: [encode_wishes([Wish(bytes(16), "a", "b", 9)], 1)]
@@ -405,10 +418,12 @@ TARGETS: dict[str, Target] = {
     "load_report": Target(
         decode_load_report,
         (InvalidBytes,),
-        lambda: [encode_load_report(Report(NETWORK[:16], 9, True)), b"0"],
+        lambda: [encode_load_report(CommitteeLoad(NETWORK[:16], 9, True)), b"0"],
     ),
     "samples": Target(
-        decode_samples, (InvalidBytes,), lambda: [encode_samples({NETWORK: Sample(*[NETWORK] * 3)})]
+        decode_samples,
+        (InvalidBytes,),
+        lambda: [encode_samples({NETWORK: SampleDigests(*[NETWORK] * 3)})],
     ),
     "brief": Target(economy.read_brief, (InvalidBytes,), economy.list_briefs),
     "following": Target(economy.follow_members, (InvalidBytes,), economy.list_told),

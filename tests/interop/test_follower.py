@@ -12,7 +12,7 @@ import pytest
 import econode
 from crdt.facts import decode_fact
 from devnet.vectors.scenarios.village import list_tags
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from protocols.genesis import Parameters
 from protocols.ledger.proofs.archive import BatchRecord, RecordWriter, read_records
 from tests.interop.conftest import fail_or_skip
@@ -77,7 +77,7 @@ def recorded(tmp_path_factory):
     network = Network(folder, 4, parameters=PATIENT)
     ann, *sellers = network.nodes
     for seller in sellers:
-        offered = Capability(name="upper", kind="command", target=("tr", "a-z", "A-Z"))
+        offered = CapabilityConfig(name="upper", kind="command", target=("tr", "a-z", "A-Z"))
         network.configure(seller, {}, [offered])
     try:
         network.start()

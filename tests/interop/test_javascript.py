@@ -8,10 +8,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from devnet.vectors.checks.check import Refused, run_check
+from devnet.vectors.checks.check import VectorRefused, run_check
 from devnet.vectors.fixtures.kinds import list_kinds
 from devnet.vectors.form import VectorFile, encode_file
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.verify import read_folder
 from identity import cbor, keys
 from identity.errors import InvalidSignature
@@ -64,7 +64,7 @@ def envelopes() -> list[VectorFile]:
             seal = kind.seal(cbor.encode(kind.sample("usual" if seed else "least", seed)))
             seed += 1
             if len(seal.encode()) <= BYTES_MAX:
-                drafts.append(Draft("Valid", "to be mutated", seal.encode()))
+                drafts.append(VectorDraft("Valid", "to be mutated", seal.encode()))
         setting = kind.make_setting()
         files.append(make_file(kind.name, kind.check, "", setting, drafts, share))
     assert sum(len(file.tests) for file in files) >= MUTATED_ENVELOPES
@@ -80,7 +80,7 @@ def count_refused(files: list[VectorFile], share: int) -> int:
             run_check(file.check, file.setting, data)
             for at, byte in enumerate(data):
                 changed = data[:at] + bytes([byte ^ DIFFERENCES[at % 3]]) + data[at + 1 :]
-                with pytest.raises(Refused):
+                with pytest.raises(VectorRefused):
                     run_check(file.check, file.setting, changed)
                 total += 1
     return total

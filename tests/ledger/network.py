@@ -33,7 +33,7 @@ from protocols.messages import (
 )
 from protocols.pbft.committee import Committee
 from protocols.state_tree import StateTree, cut, digest_state, hash_chunks
-from protocols.step import ChunkFetched, Snapshot, TransferBegun, Transferred
+from protocols.step import ChunkFetched, StateSnapshot, TransferBegun, Transferred
 
 CREATED_MS = 1_700_000_000_000
 CAPABILITY = hashlib.sha256(b"capability").digest()
@@ -125,7 +125,7 @@ class Network:
         }
         return Certificate.collect(context, payload, signatures).encode()
 
-    def make_snapshot(self) -> Snapshot:
+    def make_snapshot(self) -> StateSnapshot:
         """The certified state of now."""
         state, position = self.chain.dump_state(), self.chain.get_position()
         payload = encode(Checkpoint(position, self.chain.get_head(), digest_state(state)))
@@ -136,7 +136,7 @@ class Network:
             for key in committee.members[: committee.q]
         }
         certificate = Certificate.collect(context, payload, signatures).encode()
-        return Snapshot(self.committee.id, position, certificate, state)
+        return StateSnapshot(self.committee.id, position, certificate, state)
 
     def make_transfer(self) -> tuple[TransferBegun, list[ChunkFetched], Transferred]:
         """What a member that fetches the state of now hands to its ledger."""

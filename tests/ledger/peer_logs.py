@@ -6,7 +6,7 @@ import trio
 
 from crdt import log
 from crdt.directory import Directory, Touched
-from crdt.items import Item, encode_item
+from crdt.items import LogItem, encode_item
 
 
 class PeerLogs:
@@ -18,11 +18,11 @@ class PeerLogs:
         self._entries: dict[bytes, list[log.Entry]] = {}
         self._listeners: list[Callable[[Touched], None]] = []
 
-    async def write(self, item: Item) -> int:
+    async def write(self, item: LogItem) -> int:
         await trio.lowlevel.checkpoint()
         return self.append(self._me, item)
 
-    def append(self, author: bytes, *items: Item) -> int:
+    def append(self, author: bytes, *items: LogItem) -> int:
         entries = self._entries.setdefault(author, [])
         previous = entries[-1].header.hash() if entries else log.GENESIS_PREVIOUS
         data = [encode_item(item) for item in items]

@@ -12,8 +12,8 @@ from crdt import log
 from crdt.heads import sign_head
 from identity import schema
 from identity.errors import InvalidBytes
-from node.ledger.audit.exports import Exported, export_logs
-from node.ledger.audit.imports import Imported, import_archive, verify_archive
+from node.ledger.audit.exports import ExportCounts, export_logs
+from node.ledger.audit.imports import ImportCounts, import_archive, verify_archive
 from node.ledger.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger
 from node.problem import Problem
@@ -42,11 +42,11 @@ def ledger(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def exported(ledger: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("file") / "logs.econode"
     done = export_logs(ledger, NETWORK.id, path)
-    assert done == Exported(path.stat().st_size, 1, 7, 7, 0, 4, 1)
+    assert done == ExportCounts(path.stat().st_size, 1, 7, 7, 0, 4, 1)
     return path
 
 
-def take(source: Path, target: Path) -> Imported:
+def take(source: Path, target: Path) -> ImportCounts:
     return import_archive(source, target, GENESIS, NOW_MS)
 
 
@@ -73,7 +73,7 @@ def test_all_of_a_ledger_comes_through(ledger: Path, exported: Path, tmp_path: P
     assert (done.batches, done.certificates, done.entries, done.forks) == (7, 7, 4, 1)
     assert dump(target) == dump(ledger)
     assert verify_ledger(target, GENESIS).is_valid
-    assert take(exported, target) == Imported(committees=[NETWORK.committee.id])
+    assert take(exported, target) == ImportCounts(committees=[NETWORK.committee.id])
     assert dump(target) == dump(ledger)
     assert not [path for path in tmp_path.iterdir() if path.name.startswith(".import")]
     again = tmp_path / "again.econode"

@@ -38,13 +38,13 @@ from node.maintenance.backup import (
     read_tips,
     write_backup,
 )
-from node.maintenance.backup_file import Manifest, verify_backup
+from node.maintenance.backup_file import BackupManifest, verify_backup
 from node.maintenance.doctor import check_key_copy
 from node.maintenance.restore import restore_backup
 from node.network.replication.blob_store import BlobStore
 from node.pbft.vote_log import VoteLog
 from node.problem import Problem
-from protocols.extras.actors.step import NOTHING_YET, Standing
+from protocols.extras.actors.step import NOTHING_YET, PaxosState
 from protocols.genesis import Genesis
 from protocols.ledger.operations.operation import TaskSpec
 from protocols.step import Persist
@@ -89,7 +89,7 @@ def backup(home: Home, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def make(
     home: Home, target: Path, *, with_key: bool = False, with_blobs: bool = False
-) -> tuple[Path, Manifest]:
+) -> tuple[Path, BackupManifest]:
     return write_backup(home, target, with_key=with_key, with_blobs=with_blobs, progress=ignore)
 
 
@@ -134,7 +134,7 @@ def test_a_graph_of_tasks_goes_on_only_where_nothing_was_done_since(
 def test_tasks_paid_from_another_committee_are_opened_only_where_nothing_was_done_since(
     home: Home, tmp_path: Path, votes_are_current: bool, stage: str
 ) -> None:
-    note = funding_notes.Funding(
+    note = funding_notes.FundingNote(
         id=bytes(32),
         source=b"s" * 16,
         target=b"t" * 16,
@@ -346,7 +346,7 @@ def test_what_reads_back_differently_does_not_stay(
     """A disk that changes what is written."""
     written = backup_file.BackupWriter.finish
 
-    def finish(writer: backup_file.BackupWriter, manifest: Manifest) -> None:
+    def finish(writer: backup_file.BackupWriter, manifest: BackupManifest) -> None:
         writer._file.seek(600)
         writer._file.write(b"?")
         writer._file.seek(0, io.SEEK_END)
@@ -395,7 +395,7 @@ def test_an_old_backup_gives_no_tokens_and_no_shared_actors_unasked(home: Home, 
     with closing(ActorStore(used.actors_path)) as store:  # open, as in a running node
         for group, hosts in ((b"alone", (me,)), (b"shared", (me, other))):
             head = msgspec.structs.replace(NOTHING_YET, hosts=hosts)
-            store.save(group, Standing(me, "shop", 1, head=head))
+            store.save(group, PaxosState(me, "shop", 1, head=head))
         store.sync()
         source, _ = make(used, tmp_path, with_key=True)
     for is_asked in (False, True):

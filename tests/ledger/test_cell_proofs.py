@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from identity.errors import EconodeError
-from node.ledger.audit.proven import Trust, check_document
+from node.ledger.audit.proven import TrustRoots, check_document
 from node.ledger.ledger import Ledger
 from node.problem import Problem
 from protocols.ledger.operations.cells import WriteCell
@@ -21,7 +21,7 @@ def write(name, value, key=MEMBERS[0]):
 async def test_the_last_value_is_proven_and_no_other(tmp_path, monkeypatch, is_whole):
     genesis = msgspec.structs.replace(make_genesis(), semantics=3)
     monkeypatch.setattr("tests.ledger.network.make_genesis", lambda: genesis)
-    network, path, trust = Network(), tmp_path / "ledger", Trust(genesis, make_anchor(genesis))
+    network, path, trust = Network(), tmp_path / "ledger", TrustRoots(genesis, make_anchor(genesis))
     batches = [
         network.order(write("speed", b"70"), write("gone", b"1")),
         network.order(write("speed", None), write("speed", b"80"), write("gone", None)),

@@ -20,20 +20,20 @@ from protocols.ledger.operations.operation import (
     Transfer,
 )
 from protocols.ledger.proofs.light import decode_bundle
-from tests.ledger.rules.village import ALICE, BOB, MEMBERS, SPARE, Place, form, make_main
+from tests.ledger.rules.village import ALICE, BOB, MEMBERS, SPARE, VillagePlace, form, make_main
 
 
 @pytest.fixture(name="main")
-def _main() -> Place:
+def _main() -> VillagePlace:
     return make_main()
 
 
 @pytest.fixture(name="work")
-def _work(main: Place) -> Place:
+def _work(main: VillagePlace) -> VillagePlace:
     return form(main)
 
 
-def write(path: Path, place: Place, uncertified: Container[int] = ()) -> Path:
+def write(path: Path, place: VillagePlace, uncertified: Container[int] = ()) -> Path:
     """The ledger of a node that has executed all of it."""
 
     async def run() -> None:
@@ -49,31 +49,31 @@ def write(path: Path, place: Place, uncertified: Container[int] = ()) -> Path:
     return path
 
 
-def change_members(place: Place, count: int) -> None:
+def change_members(place: VillagePlace, count: int) -> None:
     """So many epochs more: one account joins and leaves."""
     for number in range(count):
         bond = 20_000 if place.state.get_standing_bond(SPARE) == 0 else 0
         place.run((SPARE, LeaveCommittee() if number % 2 else JoinCommittee(bond)))
 
 
-def send(place: Place, target: Place, count: int = 1) -> None:
+def send(place: VillagePlace, target: VillagePlace, count: int = 1) -> None:
     for _ in range(count):
         place.run((MEMBERS[0], Export(target.id, ALICE, 5)))
 
 
-def make(path: Path, source: Place, target: Place) -> Import | None:
+def make(path: Path, source: VillagePlace, target: VillagePlace) -> Import | None:
     border = target.state.get_border(source.id)
     assert border is not None
     return prove_import(path, source.first.network, source.id, target.id, border)
 
 
-def renew(path: Path, source: Place, target: Place) -> Import | None:
+def renew(path: Path, source: VillagePlace, target: VillagePlace) -> Import | None:
     border = target.state.get_border(source.id)
     assert border is not None
     return prove_renewal(path, source.first.network, source.id, border)
 
 
-def take(target: Place, body: Import | None) -> list[type]:
+def take(target: VillagePlace, body: Import | None) -> list[type]:
     assert body is not None
     return [type(fact) for fact in target.run((MEMBERS[1], body))]
 

@@ -12,7 +12,7 @@ from identity.errors import EconodeError
 from node.ledger.audit import proven
 from node.ledger.audit.formed_proofs import check_document, prove_formed
 from node.ledger.audit.prove import prove_about
-from node.ledger.audit.proven import Trust
+from node.ledger.audit.proven import TrustRoots
 from node.ledger.ledger import Ledger
 from node.problem import Problem
 from protocols.ledger.operations.operation import Transfer
@@ -30,7 +30,7 @@ class Town:
 
     def __init__(self, path, *, has_formation=True):
         self.path, self.main = path, Network()
-        self.trust = Trust(self.main.genesis, make_anchor(self.main.genesis))
+        self.trust = TrustRoots(self.main.genesis, make_anchor(self.main.genesis))
         self.span_ms = self.trust.anchor.unbonding_ms
         batches, parts = [self.main.make_genesis_batch()], {}
         for name in ("work", "other"):
@@ -61,7 +61,7 @@ class Town:
     def check(self, document, now_ms=NOW_MS, trusted=("work", "other")):
         """The reader has a fresh anchor of `main`."""
         data = document if isinstance(document, bytes) else msgspec.json.encode(document)
-        trust = Trust(self.trust.genesis, replace(self.trust.anchor, time_ms=now_ms))
+        trust = TrustRoots(self.trust.genesis, replace(self.trust.anchor, time_ms=now_ms))
         return check_document(data, trust, now_ms, trusted)
 
 
@@ -110,7 +110,7 @@ def test_a_formed_committee_proves_nothing_but_tasks(town):
         town.prove(about="members")
     id_ = town.work.committee.id
     facts = prove_about(town.path, town.main.id, id_, "members", "")
-    trust = Trust(town.trust.genesis, replace(town.trust.anchor, committee=id_))
+    trust = TrustRoots(town.trust.genesis, replace(town.trust.anchor, committee=id_))
     members = proven.make_document("members", "", facts, trust, NOW_MS)
     with pytest.raises(EconodeError, match="proves tasks and results, got members"):
         town.check(join(replace(members, proof=town.prove().proof), facts=facts))

@@ -12,10 +12,10 @@ import trio
 from crdt import log
 from crdt.facts import decode_fact
 from node.ledger import ledger as ledger_module
-from node.ledger.graph_notes import GraphStore, State
+from node.ledger.graph_notes import GraphState, GraphStore
 from node.ledger.ledger import QUEUE_COUNT_MAX, Ledger, LedgerError, LedgerFull
 from node.machine.write_ahead import LOG_BYTES_MAX
-from protocols.extras.graphs.walk import Progress
+from protocols.extras.graphs.walk import WalkProgress
 from tests.ledger.network import MEMBERS, Network
 
 
@@ -278,7 +278,7 @@ async def test_what_a_long_reader_has_piled_up_is_given_back(tmp_path: Path) -> 
 
 async def test_any_number_of_changes_of_a_graph_share_one_write(tmp_path):
     """Cancelling a graph changes each of its tasks before the writer has its turn."""
-    state = State(Progress(0))
+    state = GraphState(WalkProgress(0))
     async with Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
         ledger.put_graph(bytes(32), True, b"job", b"")
         for ended_ms in range(2 * QUEUE_COUNT_MAX):
@@ -286,7 +286,7 @@ async def test_any_number_of_changes_of_a_graph_share_one_write(tmp_path):
             GraphStore(ledger).put(bytes(32), state)
         await ledger.flush()
         ((_, job, data),) = await ledger.read_graphs("WHERE NOT is_open")
-    assert (job, msgspec.msgpack.decode(data, type=State)) == (b"job", state)
+    assert (job, msgspec.msgpack.decode(data, type=GraphState)) == (b"job", state)
 
 
 async def test_batches_that_keep_coming_are_written_though_nobody_waits(

@@ -40,11 +40,11 @@ async def test_a_failed_ledger_or_a_vital_part_ends_all(start, error):
 @pytest.mark.networks
 def test_a_member_goes_on_without_its_features(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(
-        "from node.extras.auctions.collector import Collector\n"
+        "from node.extras.auctions.collector import GoodsCollector\n"
         "from node.extras.graphs.walker import Walker\n"
         "from node.extras.hooks.book import HookBook\n"
         "async def fail(*_): raise KeyError('seeded')\n"
-        "Collector.run = Walker.run = HookBook.run = fail\n"
+        "GoodsCollector.run = Walker.run = HookBook.run = fail\n"
     )
     (node,) = Network(tmp_path, 1).nodes
     node.environment["PYTHONPATH"] = f"{tmp_path}:{node.root}"

@@ -8,13 +8,13 @@ from msgspec.structs import replace
 
 from node.agents.samples import Samples
 from node.agents.trials import Trials
-from node.extras.auctions.collector import Collector
+from node.extras.auctions.collector import GoodsCollector
 from node.extras.graphs.walker import Walker
 from node.ledger.crossings.funding import Funder
-from node.ledger.funding_notes import Funding
+from node.ledger.funding_notes import FundingNote
 from node.ledger.rows import LedgerError, LedgerFull
 from node.ledger.troubles import Troubles
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 
 
 class Account:
@@ -22,7 +22,7 @@ class Account:
         self.signed, self.sent = [], []
 
     def prepare(self, body):
-        self.signed.append(Ordered(Fake(data=b"statement")))
+        self.signed.append(SubmittedOperation(Fake(data=b"statement")))
         return self.signed[-1]
 
     def release(self, ordered):
@@ -51,7 +51,9 @@ def make_funder(errors, *ids):
     funder._find_outcome, funder._steps["leaving"] = find_outcome, leave
     terms = {"source": b"a", "target": b"a", "tasks": (), "amount": 1, "created_ms": 0}
     for id_ in ids:
-        funder._open[id_] = Funding(id=id_, stage="leaving", statement=b"", signed_at=0, **terms)
+        funder._open[id_] = FundingNote(
+            id=id_, stage="leaving", statement=b"", signed_at=0, **terms
+        )
     return funder, account, ledger.troubles
 
 
@@ -118,7 +120,7 @@ async def test_a_graph_that_fails_is_resumed_and_stops_no_other(autojump_clock):
     assert "seeded" in troubles.list_alarms()[0]
 
 
-@pytest.mark.parametrize("kind", [Collector, Samples, Trials])
+@pytest.mark.parametrize("kind", [GoodsCollector, Samples, Trials])
 async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
     async def work(*_):
         begun.append(trio.current_time())
@@ -137,7 +139,7 @@ async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
     )
     part = (
         kind(node)
-        if kind is Collector
+        if kind is GoodsCollector
         else kind(node, Fake(rerun_entries={b"a": "item"}, loans={}))
     )
     part._collect = part._decide = part._run = work

@@ -15,7 +15,7 @@ from identity.envelope import Context
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.ledger.audit.prove import prove_about
-from node.ledger.audit.proven import Proven, Trust, check_document, make_document
+from node.ledger.audit.proven import Proven, TrustRoots, check_document, make_document
 from node.ledger.ledger import Ledger
 from node.problem import Problem
 from protocols.genesis import Genesis
@@ -24,7 +24,7 @@ from protocols.ledger.proofs.light import StaleAnchor, make_anchor
 from protocols.ledger.proofs.light_state import decode_state, encode_state
 from protocols.messages import CHECKPOINT_KIND, Checkpoint
 from protocols.state_tree import digest_state
-from protocols.step import Snapshot
+from protocols.step import StateSnapshot
 from tests.ledger.network import CREATED_MS, KEYS, MEMBERS, Network
 
 NOW_MS = CREATED_MS + 60_000
@@ -58,11 +58,11 @@ def path(tmp_path_factory: pytest.TempPathFactory, network: Network) -> Path:
 
 
 @pytest.fixture(scope="module")
-def trust(network: Network) -> Trust:
-    return Trust(network.genesis, make_anchor(network.genesis))
+def trust(network: Network) -> TrustRoots:
+    return TrustRoots(network.genesis, make_anchor(network.genesis))
 
 
-def certify_state(network: Network) -> Snapshot:
+def certify_state(network: Network) -> StateSnapshot:
     """The state of now, certified by the members of now."""
     committee, state = network.chain.get_committee(), network.chain.dump_state()
     position = network.chain.get_position()
@@ -73,7 +73,7 @@ def certify_state(network: Network) -> Snapshot:
         for key in committee.members[: committee.q]
     }
     certificate = Certificate.collect(context, payload, signatures).encode()
-    return Snapshot(committee.id, position, certificate, state)
+    return StateSnapshot(committee.id, position, certificate, state)
 
 
 def find_task(network: Network) -> str:
@@ -81,14 +81,14 @@ def find_task(network: Network) -> str:
     return row.task.hex()
 
 
-def prove(network: Network, path: Path, trust: Trust, about: str, id_: str) -> Proven:
+def prove(network: Network, path: Path, trust: TrustRoots, about: str, id_: str) -> Proven:
     proof = prove_about(path, network.id, network.committee.id, about, id_)
     return make_document(about, id_, proof, trust, NOW_MS)  # type: ignore[arg-type]
 
 
 @pytest.fixture(scope="module", params=["task", "members", "account", "reputation"])
 def document(
-    request: pytest.FixtureRequest, network: Network, path: Path, trust: Trust
+    request: pytest.FixtureRequest, network: Network, path: Path, trust: TrustRoots
 ) -> tuple[str, Proven]:
     about = request.param
     ids = {"task": find_task(network), "members": ""}
@@ -96,7 +96,7 @@ def document(
 
 
 def test_a_document_says_what_the_committee_certified(
-    document: tuple[str, Proven], network: Network, trust: Trust
+    document: tuple[str, Proven], network: Network, trust: TrustRoots
 ) -> None:
     about, proven = document
     assert check_document(msgspec.json.encode(proven) + b"\n", trust, NOW_MS) == proven
@@ -115,7 +115,7 @@ def test_a_document_says_what_the_committee_certified(
         assert proven.account.bonded == stake.get(MEMBERS[0].public, "bonded")
 
 
-def test_any_altered_byte_is_refused(document: tuple[str, Proven], trust: Trust) -> None:
+def test_any_altered_byte_is_refused(document: tuple[str, Proven], trust: TrustRoots) -> None:
     data = msgspec.json.encode(document[1])
     choose = random.Random(1)
     head = data.index(b'"proof":') + 9
@@ -130,7 +130,9 @@ def test_any_altered_byte_is_refused(document: tuple[str, Proven], trust: Trust)
             check_document(data[:cut], trust, NOW_MS)
 
 
-def test_a_proof_of_something_else_is_refused(network: Network, path: Path, trust: Trust) -> None:
+def test_a_proof_of_something_else_is_refused(
+    network: Network, path: Path, trust: TrustRoots
+) -> None:
     proven = prove(network, path, trust, "task", find_task(network))
     other = network.chain.list_tasks()[1].task.hex()
     for change in ({"id": other}, {"about": "auction", "id": other}, {"about": "result"}):
@@ -144,7 +146,7 @@ def test_a_proof_of_something_else_is_refused(network: Network, path: Path, trus
 
 
 def test_a_state_that_nobody_certified_is_refused(
-    network: Network, path: Path, trust: Trust
+    network: Network, path: Path, trust: TrustRoots
 ) -> None:
     proven = prove(network, path, trust, "account", PEER)
     bundle = decode_state(base64.b64decode(proven.proof))
@@ -159,18 +161,18 @@ def test_a_state_that_nobody_certified_is_refused(
 
 
 def test_another_network_and_an_old_anchor_prove_nothing(
-    document: tuple[str, Proven], network: Network, trust: Trust
+    document: tuple[str, Proven], network: Network, trust: TrustRoots
 ) -> None:
     data = msgspec.json.encode(document[1])
     genesis = Genesis("other", CREATED_MS, network.genesis.members)
     with pytest.raises(EconodeError, match="another network"):
-        check_document(data, Trust(genesis, make_anchor(genesis)), NOW_MS)
+        check_document(data, TrustRoots(genesis, make_anchor(genesis)), NOW_MS)
     late = NOW_MS + network.genesis.parameters.unbonding_ms
     with pytest.raises(StaleAnchor):
         check_document(data, trust, late)
 
 
-def test_what_is_not_there_is_not_proven(network: Network, path: Path, trust: Trust) -> None:
+def test_what_is_not_there_is_not_proven(network: Network, path: Path, trust: TrustRoots) -> None:
     absent = "ab" * 32
     for about in ("task", "auction", "variable", "halt", "evidence"):
         with pytest.raises(Problem) as caught:
@@ -180,7 +182,7 @@ def test_what_is_not_there_is_not_proven(network: Network, path: Path, trust: Tr
         prove(network, path, trust, "result", find_task(network))
 
 
-def test_facts_of_the_task_are_decoded(network: Network, path: Path, trust: Trust) -> None:
+def test_facts_of_the_task_are_decoded(network: Network, path: Path, trust: TrustRoots) -> None:
     proven = prove(network, path, trust, "task", find_task(network))
     assert proven.facts[0]["task"] == find_task(network)
     assert TaskOpened.__struct_config__.tag == proven.facts[0]["kind"]

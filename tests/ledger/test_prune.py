@@ -34,7 +34,7 @@ from protocols.ledger.operations.auctions import PlaceBid
 from protocols.ledger.operations.operation import Transfer
 from tests.ledger.network import CREATED_MS, Network
 from tests.ledger.peer_logs import PeerLogs as NoPeers
-from tests.ledger.rules.village import ALICE, BOB, Place, form, make_main
+from tests.ledger.rules.village import ALICE, BOB, VillagePlace, form, make_main
 from tests.ledger.test_auction_results import BIDDERS, make_english
 from tests.ledger.test_crossing_prove import make, send, take, write
 from tests.ledger.test_states import make_fresh
@@ -218,7 +218,7 @@ def test_with_a_retention_older_states_are_kept_apart(tmp_path: Path, network: N
 # --- what neighbours need
 
 
-async def ask(path: Path, main: Place, work: Place, position: int) -> str:
+async def ask(path: Path, main: VillagePlace, work: VillagePlace, position: int) -> str:
     states = {main.id: main.state, work.id: work.state}
     async with Ledger.open(path, main.first.network) as ledger:
         return await find_hindrance(ledger, states, main.id, position)

@@ -16,7 +16,7 @@ from msgspec import UNSET
 from crdt import log
 from crdt.facts import AuctionBegan, Awarded, BiddingOpened, TaskOpened
 from crdt.moves import COMMON, Move
-from devnet.history import History, HistoryEntry
+from devnet.history import CommitteeHistory, HistoryEntry
 from devnet.invariants import check_all
 from devnet.phases import measure_phases
 from devnet.sim.aftermath import Aftermath, make_entry
@@ -26,7 +26,7 @@ from node.monitoring.penalties import Penalties
 from protocols.genesis import Parameters
 from protocols.ledger.semantics import SUPPORTED
 from protocols.ledger.state import EconomyState
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from tests.crdt.samples import KINDS, make_facts
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,7 +36,7 @@ ME = b"m" * 32
 def make_executed(committee, position, facts):
     entry = make_entry(committee.id, position, log.GENESIS_PREVIOUS, 1_000 + position, facts)
     parts = (committee.id, position, bytes(32), 1_000 + position)
-    return Executed(*parts, (), (b"o" * 32,), (), entry, facts)
+    return BatchToStore(*parts, (), (b"o" * 32,), (), entry, facts)
 
 
 BEGUN = [make_facts(kind)[1] for kind in (TaskOpened, BiddingOpened, Awarded, AuctionBegan)]
@@ -57,7 +57,7 @@ def live(samples):
         facts = tuple(tie(each, position.to_bytes(32)) for each in (*BEGUN, fact))
         problems += life.follow(make_executed(committee, position, facts), state)
         entries.append(HistoryEntry(position, bytes(32), bytes(32), 1_000 + position, (), facts))
-    history = History("node", committee.id, entries)
+    history = CommitteeHistory("node", committee.id, entries)
     check_all([history], set())
     measure_phases(history, {(1).to_bytes(32)})
     return problems
@@ -152,9 +152,9 @@ def list_functions(needed):
 
 def list_readers():
     """Where functions begin that are given a fact, or a batch with its facts."""
-    for path, _, node in list_functions(r"Fact\b|Executed\b"):
+    for path, _, node in list_functions(r"Fact\b|BatchToStore\b"):
         hints = [ast.unparse(each.annotation) for each in node.args.args if each.annotation]
-        if any(re.search(r"(?<!type\[)\b(Fact|AnyFact|Executed)\b", hint) for hint in hints):
+        if any(re.search(r"(?<!type\[)\b(Fact|AnyFact|BatchToStore)\b", hint) for hint in hints):
             first = min([node.lineno, *(each.lineno for each in node.decorator_list)])
             yield str(path), first, f"{path.relative_to(ROOT)}:{node.name}"
 
@@ -187,5 +187,5 @@ def test_every_reader_is_tried():
 
 
 def test_no_kind_of_fact_is_a_special_case_of_another():
-    """`Executed.find` goes by the exact class."""
+    """`BatchToStore.find` goes by the exact class."""
     assert [(a, b) for a in KINDS for b in KINDS if a is not b and issubclass(a, b)] == []

@@ -10,7 +10,7 @@ import trio
 
 from identity.errors import EconodeError
 from node.ledger.audit.log_page import read_log
-from node.ledger.audit.verify import Report, make_chain, verify_ledger
+from node.ledger.audit.verify import AuditReport, make_chain, verify_ledger
 from node.ledger.ledger import Ledger, LedgerError
 from node.ledger.replay import replay
 from node.ledger.states import SNAPSHOTS_OWN_MAX
@@ -72,7 +72,7 @@ def path(tmp_path_factory: pytest.TempPathFactory, network: Network) -> Path:
     return found
 
 
-def verify(path: Path, network: Network) -> Report:
+def verify(path: Path, network: Network) -> AuditReport:
     return verify_ledger(path, network.genesis)
 
 

@@ -14,7 +14,7 @@ from crdt.facts import TaskOpened
 from crdt.heads import ForkProof, sign_head
 from crdt.log import append
 from crdt.tasks import fold_task
-from node.ledger.audit.verify import Report, verify_ledger
+from node.ledger.audit.verify import AuditReport, verify_ledger
 from node.ledger.audit.verify_committee import CommitteeCheck, _make_row
 from node.ledger.ledger import Ledger, LedgerError
 from tests.crdt.samples import make_facts
@@ -66,7 +66,7 @@ def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return found
 
 
-def verify(path: Path) -> Report:
+def verify(path: Path) -> AuditReport:
     return verify_ledger(path, NETWORK.genesis)
 
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from crdt.facts import CommitteeFormed, decode_fact, encode_fact
-from node.ledger.audit.verify import Report, verify_ledger
+from node.ledger.audit.verify import AuditReport, verify_ledger
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch
 from protocols.genesis import compute_formed_id
@@ -66,7 +66,7 @@ class Village:
 VILLAGE = Village()
 
 
-def verify(path: Path) -> Report:
+def verify(path: Path) -> AuditReport:
     return verify_ledger(path, VILLAGE.main.genesis)
 
 

@@ -20,7 +20,7 @@ from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.manifest import choose_ports
 from econode.client.transport import finish
 from econode.node import Node
-from econode.tasks.scheduler import Capacity
+from econode.tasks.scheduler import TaskAllowance
 from econode.work import make_feeder
 from node.home.folder import Home
 from protocols.genesis import Parameters
@@ -65,7 +65,7 @@ def configure(lab: Lab) -> None:
 def open_pack(node: Node, inputs: list[str], terms: dict) -> str:
     """Unlike `map`, this packs whatever the machine's speed."""
     feeder = make_feeder(node._caller, "echo", inputs, terms, None)
-    (parcel,) = finish(feeder.advance(Capacity(1, len(inputs), 10_000)))
+    (parcel,) = finish(feeder.advance(TaskAllowance(1, len(inputs), 10_000)))
     return parcel.task
 
 

@@ -10,7 +10,7 @@ from types import ModuleType
 import pytest
 
 from node.extras.actors.programs import ClassProgram
-from protocols.extras.actors.records import Program
+from protocols.extras.actors.records import ActorProgram
 from tests.legacy import compare, record
 
 RELEASES = sorted(path.stem for path in record.FOLDER.glob("*.txt"))
@@ -119,7 +119,7 @@ def test_a_stored_actor_imports_a_module_by_its_stored_name():
         "    async def count(self) -> Count:\n"
         "        return Count(1, 2)\n"
     )
-    program = Program(file="old.py", class_name="", source=source, url="")
+    program = ActorProgram(file="old.py", class_name="", source=source, url="")
     assert ClassProgram(program, b"old").methods == ["count"]
 
 

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.memory import index as index_module
-from node.memory.index import Index, Row
+from node.memory.index import Index, IndexRow
 
 LAB, ANN, BOB, EVE = b"lab", b"ann", b"bob", b"eve"
 
@@ -22,7 +22,7 @@ def index():
 
 
 def fill(index, *texts, author=ANN, first=0, **more):
-    index.add(LAB, [Row(i, author, text, **more) for i, text in enumerate(texts, first)])
+    index.add(LAB, [IndexRow(i, author, text, **more) for i, text in enumerate(texts, first)])
 
 
 def find(index, question, k=10, **more):
@@ -137,7 +137,7 @@ def test_a_flood_takes_one_turn_and_changes_no_insiders_score(index):
 def test_others_fill_unused_places_and_spaces_stay_apart(index):
     fill(index, "pump")
     fill(index, *["pump"] * 20, author=EVE, first=1)
-    index.add(b"other", [Row(99, EVE, "pump")])
+    index.add(b"other", [IndexRow(99, EVE, "pump")])
     assert find(index, "pump", 5, near=[(99, 1.0)]) == [0, 1, 2, 3, 4]
     index.drop(LAB)
     assert find(index, "pump") == []
@@ -172,7 +172,7 @@ STEPS = st.lists(st.tuples(st.sampled_from(["add", "add", "remove", "trust"]), S
 def test_any_history_equals_a_fresh_index_and_leaves_no_word(tmp_path_factory, notes, steps):
     # FTS5 stores only where a term differs from the one before it, so each has its own initial.
     words = [f"{chr(97 + i)}qzx{i:02}k" for i in range(24)]
-    rows = [Row(i, who, words[i], *place) for i, (who, *place) in enumerate(notes)]
+    rows = [IndexRow(i, who, words[i], *place) for i, (who, *place) in enumerate(notes)]
     path = tmp_path_factory.mktemp("index") / "index.db"
     with closing(sqlite3.connect(path)) as db, closing(sqlite3.connect(":memory:")) as other:
         db.executescript("PRAGMA secure_delete = ON; PRAGMA synchronous = OFF")
@@ -198,10 +198,12 @@ def test_any_history_equals_a_fresh_index_and_leaves_no_word(tmp_path_factory, n
 
 
 def test_two_notes_far_apart_in_a_thread_do_not_have_all_of_it_read(index):
-    index.add(LAB, [Row(n, ANN, "filler", "hall", n) for n in range(1, 2_000)])
+    index.add(LAB, [IndexRow(n, ANN, "filler", "hall", n) for n in range(1, 2_000)])
     steps = []
     index._db.set_progress_handler(lambda: steps.append(1), 100)
-    index.add(LAB, [Row(0, ANN, "pump", "hall", 0), Row(2_000, ANN, "pump", "hall", 2_000)])
+    index.add(
+        LAB, [IndexRow(0, ANN, "pump", "hall", 0), IndexRow(2_000, ANN, "pump", "hall", 2_000)]
+    )
     assert len(steps) < 50
     assert sorted(find(index, "pump")) == [0, 1, 2, 1_998, 1_999, 2_000]
     index.remove(LAB, [0, 2_000])

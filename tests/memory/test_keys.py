@@ -52,7 +52,7 @@ def test_a_time_finds_the_latest_version_that_was_valid_then(make, is_stepwise):
 
 def test_a_correction_keeps_the_key(make):
     def correct(*ids):
-        draft = writer.Draft(Note(bytes(16), 0, "right"), ids)
+        draft = writer.ValidatedNote(Note(bytes(16), 0, "right"), ids)
         writer.add(keeper.tables, keeper.space, [draft], world.ms)
 
     world, keeper = make()

@@ -5,14 +5,14 @@ import sqlite3
 from contextlib import closing
 
 from node.memory import finder, fold, listing, writer
-from node.memory.tables import Tables
+from node.memory.tables import NoteTables
 from protocols.memory.notes import Note
 from tests.memory.world import World
 
 
 def write(holder, numbers):
     notes = (Note(bytes(16), n // 7, "getUserById", key=f"a/{n % 50}/{n}") for n in numbers)
-    writer.add(holder.tables, holder.space, list(map(writer.Draft, notes)), 0)
+    writer.add(holder.tables, holder.space, list(map(writer.ValidatedNote, notes)), 0)
 
 
 def test_ten_times_the_notes_cost_a_page_no_more(tmp_path):
@@ -39,7 +39,7 @@ def test_a_zero_byte_in_a_key_hides_no_later_folder(tmp_path):
     with closing(World(tmp_path, [], notes_max=20, bytes_max=1 << 30)) as world:
         (holder,) = world.holders
         notes = [Note(bytes(16), 0, "text", key=key) for key in ("a\0b/x", "c/y")]
-        writer.add(holder.tables, holder.space, list(map(writer.Draft, notes)), 0)
+        writer.add(holder.tables, holder.space, list(map(writer.ValidatedNote, notes)), 0)
         wanted = finder.Filter(now_ms=0)
         page = listing.list_folders(holder.tables, holder.space, wanted, None, "", 9)
         assert page.folders == ("c/",)
@@ -62,7 +62,7 @@ def test_the_first_releases_index_is_rebuilt_and_keeps_its_vectors(tmp_path):
             PRAGMA user_version = 1;
             INSERT OR REPLACE INTO settings VALUES ('terms', 1);
         """)
-    tables = Tables(path, key, 1 << 30)
+    tables = NoteTables(path, key, 1 << 30)
     with closing(tables.db):
         assert tables.one("PRAGMA user_version") == 2
         fold.renew_index(tables)

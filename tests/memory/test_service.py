@@ -16,11 +16,11 @@ from node.extras.documents import service as documents
 from node.extras.documents.schemas import CounterEdit, DocumentEdit, MapEdit
 from node.memory import episodes, fold, service, terms, writer
 from node.memory.commands.spaces import _render
-from node.memory.keeper import Keeper
+from node.memory.keeper import SpaceKeeper
 from node.memory.schemas import NoteChoice
-from node.memory.tables import Tables
+from node.memory.tables import NoteTables
 from node.problem import Problem
-from node.services.once import ASKED, Asked
+from node.services.once import ASKED, RequestTracker
 from protocols.memory import messages as m
 from protocols.memory import roster as rosters
 from protocols.memory.notes import Note
@@ -30,7 +30,7 @@ ME, EVE = KEYS[0].public, KEYS[1].public
 
 
 class Rig:
-    """A node's `Memory`. `cells` stands for the committee's."""
+    """A node's `MemoryService`. `cells` stands for the committee's."""
 
     def __init__(self, folder):
         self.node, self.cells = Mock(key=KEYS[0], network=bytes(32)), {}
@@ -41,7 +41,7 @@ class Rig:
         self.streams.count_waiting_bytes.return_value = 0
 
     async def start(self):
-        self.memory = service.Memory(self.node)
+        self.memory = service.MemoryService(self.node)
         self.take = self.node.transport.open_side.call_args.args[2]
         await self.memory.load()
 
@@ -52,7 +52,7 @@ class Rig:
         """Create a space with these editors, or give it such a roster; return its cell."""
         run = self.memory.store.run
         space = self.memory.store.tables.spaces.get(id_)
-        space = space or await run(Tables.add_space, id_, name, ME, name)
+        space = space or await run(NoteTables.add_space, id_, name, ME, name)
         members = tuple(rosters.RosterMember(key, "editor") for key in sorted(accounts))
         data = schema.encode(rosters.Roster(id_, bytes(16), False, 9, 1 << 20, 0, members))
         await run(writer.propose_roster, space, data)
@@ -101,11 +101,11 @@ async def test_an_idempotency_key_stands_only_for_the_write_that_it_came_with(ri
     """The API forgets a key after so many other requests, and the file after so many writes."""
 
     async def write(name, text):
-        draft = writer.Draft(Note(secrets.token_bytes(16), 0, text))
+        draft = writer.ValidatedNote(Note(secrets.token_bytes(16), 0, text))
         return await rig.memory.write(rig.memory.find(name), [draft], 0, 0, text.encode())
 
     await rig.keep("lab", SPACE, [ME])
-    token = ASKED.set(Asked(None, Mock(), "daily"))
+    token = ASKED.set(RequestTracker(None, Mock(), "daily"))
     first, again = await write("lab", "Monday"), await write("lab", "Monday")
     others = await write("lab", "Tuesday"), await write("private", "Monday")
     ASKED.reset(token)
@@ -117,7 +117,7 @@ async def test_a_document_that_would_exhaust_the_memory_is_refused_until_it_is_l
     rig, monkeypatch
 ):
     monkeypatch.setattr(documents, "FOLDED_BYTES_MAX", 200_000, raising=False)
-    shared = documents.Documents(SimpleNamespace(services={service.Memory: rig.memory}))
+    shared = documents.Documents(SimpleNamespace(services={service.MemoryService: rig.memory}))
     await shared.edit("private", "plan", DocumentEdit(CounterEdit("runs")))
     flood = DocumentEdit(MapEdit("m", dict.fromkeys(map(str, range(1_000)), 1)))
     (id_,) = (await shared.edit("private", "plan", flood)).ids
@@ -150,9 +150,9 @@ async def test_rewriting_a_large_file_leaves_most_of_the_time_to_other_work(
 
 
 async def test_the_owner_is_warned_of_an_outsider_who_can_write_a_roster(rig):
-    rig.node.services = {service.Memory: rig.memory}
+    rig.node.services = {service.MemoryService: rig.memory}
     rig.node.main.chain.state.books.cells.writers = {(ME, EVE), (EVE, KEYS[2].public)}
-    keeper, rig.node.main.chain.state.books.rules.reserved_cells = Keeper(rig.node), False
+    keeper, rig.node.main.chain.state.books.rules.reserved_cells = SpaceKeeper(rig.node), False
     assert list(keeper.list_warnings()) == []
     await rig.keep("lab", SPACE, [ME])
     (warning,) = keeper.list_warnings()
@@ -162,10 +162,12 @@ async def test_the_owner_is_warned_of_an_outsider_who_can_write_a_roster(rig):
 
 
 async def test_a_space_says_when_its_quota_hides_notes(rig):
-    rig.node.services = {service.Memory: rig.memory}
+    rig.node.services = {service.MemoryService: rig.memory}
     await rig.keep("lab", SPACE, [ME])
-    space, keeper = rig.memory.find("lab"), Keeper(rig.node)
-    await rig.memory.write(space, [writer.Draft(Note(bytes(16), 0, x)) for x in "ab"], 0, 0, b"")
+    space, keeper = rig.memory.find("lab"), SpaceKeeper(rig.node)
+    await rig.memory.write(
+        space, [writer.ValidatedNote(Note(bytes(16), 0, x)) for x in "ab"], 0, 0, b""
+    )
     assert "left out" not in "".join(_render(await keeper.describe(space)))
     lowered = schema.encode(replace(space.roster, notes_max=1))
     await rig.memory.store.run(fold.adopt_roster, space, lowered)
@@ -175,7 +177,7 @@ async def test_a_space_says_when_its_quota_hides_notes(rig):
 async def test_episodes_that_could_not_be_read_are_sought_again(rig, monkeypatch):
     monkeypatch.setattr(episodes, "PAUSE_SECONDS", 0)
     monkeypatch.setattr(episodes, "Waits", Mock())
-    place = Mock(id=bytes(16), services={service.Memory: rig.memory})
+    place = Mock(id=bytes(16), services={service.MemoryService: rig.memory})
     place.flush.side_effect = OSError("the ledger is busy")
     noter = episodes.Episodes(place)
     with pytest.raises(OSError, match="busy"):
@@ -189,7 +191,7 @@ async def test_an_index_of_other_terms_is_renewed_at_the_start(rig, monkeypatch)
     space = rig.memory.find("private")
     with monkeypatch.context() as patch:
         patch.setattr(terms, "split", lambda text: text.lower().split())
-        drafts = [writer.Draft(Note(bytes(16), 0, x, thread="t")) for x in ("Łódź", "next")]
+        drafts = [writer.ValidatedNote(Note(bytes(16), 0, x, thread="t")) for x in ("Łódź", "next")]
         await rig.memory.write(space, drafts, 0, 0, b"")
     rig.memory.store.tables.all("DELETE FROM settings WHERE name = 'terms'")
     rig.stop()
@@ -198,15 +200,15 @@ async def test_an_index_of_other_terms_is_renewed_at_the_start(rig, monkeypatch)
 
 
 async def test_a_left_copy_outlasts_a_restart_serves_nobody_and_can_be_erased(rig):
-    rig.node.services = {service.Memory: rig.memory}
+    rig.node.services = {service.MemoryService: rig.memory}
     rig.streams.can_reach.return_value = False
     await rig.keep("lab", SPACE, [ME, EVE])
-    draft = writer.Draft(Note(bytes(16), 0, "only here"))
+    draft = writer.ValidatedNote(Note(bytes(16), 0, "only here"))
     await rig.memory.write(rig.memory.find("lab"), [draft], 0, 0, b"")
-    assert await Keeper(rig.node).leave_space(rig.memory.find("lab")) == "lab-left"
+    assert await SpaceKeeper(rig.node).leave_space(rig.memory.find("lab")) == "lab-left"
     rig.stop()
     await rig.start()
-    rig.node.services = {service.Memory: rig.memory}
+    rig.node.services = {service.MemoryService: rig.memory}
     rig.streams.can_reach.return_value = True
     rig.streams.send.reset_mock()
     await rig.memory.tick()
@@ -214,5 +216,5 @@ async def test_a_left_copy_outlasts_a_restart_serves_nobody_and_can_be_erased(ri
     assert rig.streams.send.call_count == 0
     copy = rig.memory.find("lab-left")
     assert not service._may_open(Mock(is_kept=True), copy)
-    assert await Keeper(rig.node).leave_space(copy) is None
+    assert await SpaceKeeper(rig.node).leave_space(copy) is None
     assert rig.memory.store.tables.all("SELECT * FROM bodies") == []

@@ -18,7 +18,7 @@ from node.memory.exchange import PULL_SECONDS_MAX
 from node.memory.schemas import NoteChoice
 from node.problem import Problem
 from protocols.memory import messages as m
-from protocols.memory.documents import Count
+from protocols.memory.documents import CounterAddition
 from protocols.memory.entries import Add, Forget, Useful
 from protocols.memory.notes import Link, Note, compute_id
 from tests.memory.world import SPACE, TICK_S, World
@@ -45,7 +45,7 @@ class Story:
             if own := [x.id for x in holder.list_notes() if x.trusted and _may(holder, x)]:
                 self.kept -= set(holder.forget(own[number % len(own)]))
         elif action == "count":
-            holder.edit(Count("runs", number))
+            holder.edit(CounterAddition("runs", number))
             self.total += number
         elif action == "put":
             holder.edit(holder.read_document().make_put("map", "limits", {"heat": str(number)}))
@@ -327,7 +327,9 @@ def test_a_write_that_overlaps_leaving_is_refused(make):
     space = keeper.space
     keeper.tables.drop_space(space)
     with pytest.raises(Problem, match="lab"):
-        writer.add(keeper.tables, space, [writer.Draft(Note(bytes(16), 0, "lost"))], world.ms)
+        writer.add(
+            keeper.tables, space, [writer.ValidatedNote(Note(bytes(16), 0, "lost"))], world.ms
+        )
     assert keeper.list_held() == set()
 
 

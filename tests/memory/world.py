@@ -12,11 +12,11 @@ from identity import schema
 from identity.keys import PrivateKey
 from node.extras.documents.changes import read_changes
 from node.memory import finder, listing, logs, writer
-from node.memory.exchange import ANNOUNCE_SECONDS, RETRY_SECONDS, Exchange
+from node.memory.exchange import ANNOUNCE_SECONDS, RETRY_SECONDS, NoteExchange
 from node.memory.schemas import NoteChoice
-from node.memory.tables import Tables
+from node.memory.tables import NoteTables
 from protocols.memory import roster as rosters
-from protocols.memory.documents import Document
+from protocols.memory.documents import SharedDocument
 from protocols.memory.messages import decode_space_message
 from protocols.memory.notes import DocumentChange, Note
 
@@ -35,9 +35,9 @@ class Holder:
         self.tables.add_space(SPACE, "lab", KEYS[0].public, "lab")
 
     def _open(self):
-        self.tables = Tables(self.path, self.key, self.bytes_max)
+        self.tables = NoteTables(self.path, self.key, self.bytes_max)
         self.tables.db.execute("PRAGMA synchronous = OFF")
-        self.exchange = Exchange(self.tables, lambda _: None)
+        self.exchange = NoteExchange(self.tables, lambda _: None)
 
     @property
     def space(self):
@@ -56,7 +56,7 @@ class Holder:
         self._open()
 
     def write(self, *bodies):
-        drafts = list(map(writer.Draft, bodies))
+        drafts = list(map(writer.ValidatedNote, bodies))
         return [x.hex() for x in writer.add(self.tables, self.space, drafts, self.world.ms).ids]
 
     def remember(self, text, **fields):
@@ -91,7 +91,7 @@ class Holder:
 
     def read_document(self):
         read = read_changes(self.tables, self.space, "plan", None, set())
-        return Document(each.decode() for each in read.changes)
+        return SharedDocument(each.decode() for each in read.changes)
 
 
 class World:

@@ -21,10 +21,10 @@ from types import SimpleNamespace
 
 import trio
 
-from devnet.bench.models.model_servers import Endpoint, open_model
+from devnet.bench.models.model_servers import ServerEndpoint, open_model
 from devnet.manifest import choose_ports
 from devnet.processes import NodeProcess, stop_all
-from node.models.judging.check import Answer, Check, Checker
+from node.models.judging.check import CheckingCopy, ModelCheck, SellerAnswer
 from node.models.judging.faults import read_answer
 from node.models.judging.logprobs import choose_spots
 from tests.models.reporting import CHUNK_TOKENS, DEFAULTS, report
@@ -79,7 +79,7 @@ def open_as(server, name, folder):
             return
         with serving(_Imitation, "small") as imitation:
             imitation.way, imitation.client = server, client
-            yield Endpoint(imitation.url, "")
+            yield ServerEndpoint(imitation.url, "")
 
 
 def _open_ollama(name, folder):
@@ -93,7 +93,7 @@ def _open_ollama(name, folder):
         (home / "Modelfile").write_text(f"FROM {FOLDER / COPIES[name][0]}\nPARAMETER num_thread 1")
         create = partial(subprocess.run, cwd=home, env=os.environ | variables, capture_output=True)
         wait_until(lambda: not create(["ollama", "create", "small"]).returncode, "Ollama", 120)
-        yield Endpoint(f"http://127.0.0.1:{port}/v1", "")
+        yield ServerEndpoint(f"http://127.0.0.1:{port}/v1", "")
     finally:
         stop_all([process])
 
@@ -136,8 +136,8 @@ def score(seller, reference, prompt, trials):
     response = seller.post("chat/completions", json=request | wishes)
     lines, inputs = [response.content], response.json()["usage"]["prompt_tokens"]
     spots = choose_spots(lines, read_answer(lines), is_greedy=False)
-    check = Check(Answer(b"seller", request, spots, inputs, True), ask, trials)
-    finding = trio.run(check.run, [Checker(b"copy", b"", True, 0)], True)
+    check = ModelCheck(SellerAnswer(b"seller", request, spots, inputs, True), ask, trials)
+    finding = trio.run(check.run, [CheckingCopy(b"copy", b"", True, 0)], True)
     return finding and round(finding.excess, 3)
 
 

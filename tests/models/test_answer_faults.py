@@ -6,7 +6,7 @@ import random
 import pytest
 
 from node.models.judging.faults import (
-    Said,
+    WholeAnswer,
     find_fault,
     outlasts_prompt,
     read_answer,
@@ -28,20 +28,20 @@ FORM = {"response_format": {"type": "json_schema", "json_schema": {"schema": CIT
 @pytest.mark.parametrize(
     ("asked", "said", "fault"),
     [
-        ({}, Said(" \n"), "empty"),
-        ({}, Said(reasoning="Hm", is_cut=True), ""),
-        ({}, Said("It is " + "very " * 30 + "ve", is_cut=True), "repeats"),
-        ({}, Said("".join(f"{x}. item\n" for x in range(99)) + "=" * 80), ""),
-        (TOOLS, Said(calls=[("find", '{"city": "Oslo"}')]), ""),
-        (TOOLS, Said(calls=[("find", '{"city": Oslo')]), "schema"),
-        (TOOLS, Said(calls=[("find", '{"city": Oslo')], is_cut=True), ""),
-        (TOOLS, Said(calls=[("find", '{"city": 1}')]), "schema"),
-        (TOOLS, Said(calls=[("other", "{}")]), "unknown tool"),
-        (TOOLS, Said("No need."), ""),
-        (TOOLS | {"tool_choice": "required"}, Said("No need."), "no tool"),
-        (FORM, Said('{"city": "Oslo"}'), ""),
-        (FORM, Said("{}"), "not the JSON"),
-        ({"response_format": {"type": "json_object"}}, Said("Sure!"), "not the JSON"),
+        ({}, WholeAnswer(" \n"), "empty"),
+        ({}, WholeAnswer(reasoning="Hm", is_cut=True), ""),
+        ({}, WholeAnswer("It is " + "very " * 30 + "ve", is_cut=True), "repeats"),
+        ({}, WholeAnswer("".join(f"{x}. item\n" for x in range(99)) + "=" * 80), ""),
+        (TOOLS, WholeAnswer(calls=[("find", '{"city": "Oslo"}')]), ""),
+        (TOOLS, WholeAnswer(calls=[("find", '{"city": Oslo')]), "schema"),
+        (TOOLS, WholeAnswer(calls=[("find", '{"city": Oslo')], is_cut=True), ""),
+        (TOOLS, WholeAnswer(calls=[("find", '{"city": 1}')]), "schema"),
+        (TOOLS, WholeAnswer(calls=[("other", "{}")]), "unknown tool"),
+        (TOOLS, WholeAnswer("No need."), ""),
+        (TOOLS | {"tool_choice": "required"}, WholeAnswer("No need."), "no tool"),
+        (FORM, WholeAnswer('{"city": "Oslo"}'), ""),
+        (FORM, WholeAnswer("{}"), "not the JSON"),
+        ({"response_format": {"type": "json_object"}}, WholeAnswer("Sure!"), "not the JSON"),
     ],
 )
 def test_a_fault_is_named(asked, said, fault):
@@ -70,11 +70,13 @@ CHAT = encode({"choices": [{"message": {"content": "é bc d"}, "logprobs": {"con
 
 
 def test_both_apis_answers_are_read():
-    assert read_answer(MESSAGE_STREAM, "messages") == Said("Hi", "", [("find", '{"a":1}')], True)
+    assert read_answer(MESSAGE_STREAM, "messages") == WholeAnswer(
+        "Hi", "", [("find", '{"a":1}')], True
+    )
     message = encode({"type": "message", "content": CONTENT})
-    assert read_answer(message) == Said()  # a chat's client finds nothing in it
+    assert read_answer(message) == WholeAnswer()  # a chat's client finds nothing in it
     whole = read_answer(message, "messages")
-    assert whole == Said("Hi", "", [("find", '{"choices": 1}')])
+    assert whole == WholeAnswer("Hi", "", [("find", '{"choices": 1}')])
     assert (
         read_answer(encode({"choices": [{"text": "a"}]}, {"choices": [{"text": "b"}]})).text == "ab"
     )
@@ -137,7 +139,7 @@ def test_no_line_and_no_request_makes_the_readers_fail():
 
 
 def test_a_list_of_equal_labels_is_sound_but_unasked_repetition_is_not():
-    labels = Said("negative\n" * 15)
+    labels = WholeAnswer("negative\n" * 15)
     assert find_fault({}, labels) == ""
     assert not outlasts_prompt({"messages": [{"content": "Label these 15 reviews"}]}, labels)
     assert not outlasts_prompt({"messages": [{"content": "Label:" + " bad film" * 15}]}, labels)

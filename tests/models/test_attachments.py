@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.forwarding import make_openai_request
 from node.models.response_requests import translate_request
 from node.models.schemas import ServedModel

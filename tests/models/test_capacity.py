@@ -9,7 +9,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from node.calls.wares import Work
+from node.calls.products import CallWork
 from node.home.config_calls import ModelServer
 from node.models.discovery import Discovery, make_offer
 from node.models.upstream import Server, SoldModel
@@ -50,7 +50,7 @@ class Seller:
     async def start(self, user, model="a", words=1, max_tokens=10, **fields):
         messages = [{"role": "user", "content": "word " * words}]
         meter = make_meter(user=user, messages=messages, max_tokens=max_tokens, **fields)
-        work = Work(user.encode(), meter.body, meter, AsyncMock(side_effect=meter.feed))
+        work = CallWork(user.encode(), meter.body, meter, AsyncMock(side_effect=meter.feed))
         self._nursery.start_soon(self.models[model].run, work)
         await wait_all_tasks_blocked()
 

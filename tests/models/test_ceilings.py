@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from identity import schema
 from node.calls.buyer import Buyer
-from node.calls.orders import Order
-from node.calls.seller import Seller
+from node.calls.orders import CallOrder
+from node.calls.seller import CallSeller
 from node.home.config import Config
-from node.home.config_calls import Calls
+from node.home.config_calls import CallsConfig
 from node.models.message_events import MessageEvents
 from node.models.usage import build_report
 from node.problem import Problem
@@ -47,7 +47,7 @@ async def trading(folder, change=lambda message: message, answer=STREAM, **setti
     sim = Simulation(0, folder)
     sim.tamper = tamper
     sim._models["m1"] = Upstream(answer, engine="llamacpp").model
-    sim.configs["alice"] = Config(calls=Calls(**settings))
+    sim.configs["alice"] = Config(calls=CallsConfig(**settings))
     async with trio.open_nursery() as nursery:
         sim.start(nursery, callers=0)
         await pass_time(1)
@@ -57,7 +57,7 @@ async def trading(folder, change=lambda message: message, answer=STREAM, **setti
 
 async def ask(sim, stream=True, *, is_message=False):
     data = join_request("chat/completions", make_meter(stream=stream).body)
-    order = Order(
+    order = CallOrder(
         MODEL, "model", lambda: [sim.world.keys[x] for x in sim._models], data, TokenMeter
     )
     if is_message:
@@ -85,7 +85,7 @@ async def test_a_long_answer_is_whole_and_paid_once_though_the_link_drops(
         receipt = await ask(sim)
         assert (count_words(receipt), sim.link_epoch) == (TOKENS, 1)
         assert receipt.paid.price == sim.read_tab("m1")[0] == sim.read_tab("alice")[0] == PRICE
-        assert not any(x.reserved for x in sim.nodes["m1"].services[Seller].customers.values())
+        assert not any(x.reserved for x in sim.nodes["m1"].services[CallSeller].customers.values())
 
 
 async def test_a_long_whole_answer_is_paid_in_full(autojump_clock, tmp_path):

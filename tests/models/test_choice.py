@@ -6,16 +6,16 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from node.calls.wares import CallFailed
-from node.models.choice import Choice
-from node.models.fit import Source, grade_sources, list_fitting
+from node.calls.products import CallFailed
+from node.models.choice import ServerChoice
+from node.models.fit import ModelCopy, grade_sources, list_fitting
 from node.models.slots import SlotRules, Slots
 from node.problem import Problem
 from protocols.calls.messages import ModelLoad
 from protocols.calls.metering import TokenMeter, join_request
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.models.model_list import ModelTraits
-from protocols.models.model_routing import Candidate, Demand, choose_server
+from protocols.models.model_routing import ModelDemand, ServerCandidate, choose_server
 from tests.models.upstream import Upstream, make_meter
 
 
@@ -46,8 +46,8 @@ async def test_the_owner_goes_first_guests_take_turns_and_a_pause_begins_none(pa
 
 
 def server(name, others=0, price=100, call_ms=5_000, output_us=20_000):
-    return Candidate(
-        SellerRecord(name, window=4), ModelLoad(1, others, call_ms, 1_000, output_us), price
+    return ServerCandidate(
+        CallExperience(name, window=4), ModelLoad(1, others, call_ms, 1_000, output_us), price
     )
 
 
@@ -73,16 +73,16 @@ def server(name, others=0, price=100, call_ms=5_000, output_us=20_000):
     ],
 )
 def test_the_wait_is_weighed_against_price_speed_and_cache(servers, demand, chosen):
-    demand = Demand(**{"inputs": 100, "outputs": 256, "previous_server": "cached"} | demand)
+    demand = ModelDemand(**{"inputs": 100, "outputs": 256, "previous_server": "cached"} | demand)
     for order in (servers, servers[::-1]):
         record, is_due = choose_server(order, demand, 1)
         assert (record.seller if is_due else None) == chosen
 
 
 SOURCES = {
-    "short": Source(4_096, ModelTraits("m", "Q8_0", "ab" * 32, ("vision",))),
-    "long": Source(65_536, ModelTraits("m", "Q4_K_M", "", ("tools",))),
-    "old": Source(8_192, None),
+    "short": ModelCopy(4_096, ModelTraits("m", "Q8_0", "ab" * 32, ("vision",))),
+    "long": ModelCopy(65_536, ModelTraits("m", "Q4_K_M", "", ("tools",))),
+    "old": ModelCopy(8_192, None),
 }
 
 
@@ -106,15 +106,15 @@ def test_a_request_goes_where_it_fits():
 async def test_room_outweighs_neither_a_pause_nor_an_own_model_that_is_not_loaded(autojump_clock):
     body = json.dumps({"model": "m", "messages": [{"role": "user", "content": "and " * 3_500}]})
     meter = TokenMeter(join_request("chat/completions", body.encode()))
-    sources = SOURCES | {"me": Source(0, None)}
-    assert Choice(meter, sources, "me", Upstream(b"").model, bool).is_own_best()
-    priced = [(SellerRecord("short"), 1), (SellerRecord("long", paused_until_ms=2), 100)]
-    assert Choice(meter, SOURCES, "me", None, bool).choose(priced, 1, None).seller == "short"
+    sources = SOURCES | {"me": ModelCopy(0, None)}
+    assert ServerChoice(meter, sources, "me", Upstream(b"").model, bool).is_own_best()
+    priced = [(CallExperience("short"), 1), (CallExperience("long", paused_until_ms=2), 100)]
+    assert ServerChoice(meter, SOURCES, "me", None, bool).choose(priced, 1, None).seller == "short"
 
 
 async def test_the_oldest_request_takes_a_freed_slot(autojump_clock):
-    priced = [(SellerRecord(name, window=2, under_way=1), 1) for name in ("short", "long")]
-    old, new = (Choice(make_meter(), SOURCES, "me", None, bool) for _ in range(2))
+    priced = [(CallExperience(name, window=2, under_way=1), 1) for name in ("short", "long")]
+    old, new = (ServerChoice(make_meter(), SOURCES, "me", None, bool) for _ in range(2))
     queue = []
     with old.join_queue(queue), new.join_queue(queue):
         assert old.choose(priced, 1, None) is None

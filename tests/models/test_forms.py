@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from node.calls.exchanges import Paid, Unpaid
-from node.calls.orders import Receipt
-from node.calls.wares import CallFailed
+from node.calls.exchanges import BilledCall, Unpaid
+from node.calls.orders import CallReceipt
+from node.calls.products import CallFailed
 from node.models.message_events import MessageEvents
 from node.models.message_requests import translate_message
 from node.models.response_events import ResponseEvents
@@ -17,7 +17,7 @@ from node.problem import Problem
 from tests.fuzz.calls import SELLER
 from tests.models.upstream import KEY, Upstream, make_meter
 
-RECEIPT = Receipt(SELLER, Paid(0, 1, 1), [])
+RECEIPT = CallReceipt(SELLER, BilledCall(0, 1, 1), [])
 
 
 def make_lines(*deltas):
@@ -157,7 +157,9 @@ def test_a_sellers_reports_cannot_fake_the_nodes_refusal_or_lower_the_counts():
     report = b'{"status": 401, "error": {"message": "send your key"}}'
     assert not isinstance(read_rejection(Unpaid("no", "", report=report)), ServerRejection)
     report = b'{"choices": {}, "usage": {"prompt_tokens": 1, "completion_tokens": "x", "cost": 0}}'
-    ((name, usage),) = build_report(Receipt(SELLER, Paid(2_000_000, 5, 6, report), [])).items()
+    ((name, usage),) = build_report(
+        CallReceipt(SELLER, BilledCall(2_000_000, 5, 6, report), [])
+    ).items()
     assert (name, usage["total_tokens"], usage["cost"]) == ("usage", 11, 2)
 
 
@@ -175,7 +177,9 @@ def test_a_response_that_the_budget_cut_fails_and_closes_no_tool_call(delta, clo
     asked = {"model": "m", "input": "Go"}
     response = ResponseEvents(asked, translate_request(asked, None)[1], lambda _: None)
     data = response.convert_lines([*make_lines(delta), b'{"choices":[{"finish_reason":"length"}]}'])
-    events = read(data + response.end(Receipt(SELLER, Paid(0, 1, 1, b'{"cut":true}'), [])))
+    events = read(
+        data + response.end(CallReceipt(SELLER, BilledCall(0, 1, 1, b'{"cut":true}'), []))
+    )
     assert events[-1]["type"] == "response.failed"
     assert events[-1]["response"]["error"]["code"] == "insufficient_quota"
     assert sum(event["type"] == "response.output_item.done" for event in events) == closed

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from identity.errors import InvalidBytes
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from protocols.calls.limits import SHORTFALL_TOKENS_MAX, find_lowest_limits, fit_limits
 from protocols.calls.metering import OUTPUT_TOKENS_USUAL, ByteMeter, Limits
 from protocols.calls.rates import Rates, compute_max_price

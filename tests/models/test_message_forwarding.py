@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.message_forwarding import make_chat_request, make_messages_request
 from node.models.schemas import ServedModel
 from tests.models.upstream import make_meter

@@ -9,21 +9,21 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from node.models.fit import Source
-from node.models.judging.check import Answer, Check, Checker
+from node.models.fit import ModelCopy
+from node.models.judging.check import CheckingCopy, ModelCheck, SellerAnswer
 from node.models.judging.checkers import have_same_weights
 from node.models.judging.faults import read_answer
 from node.models.judging.logprobs import choose_spots
-from node.models.judging.record import SELLERS_SHARE, Fault, ModelRecord
+from node.models.judging.record import SELLERS_SHARE, AnswerFault, ModelRecord
 from node.models.judging.record_book import FILE, ModelRecords
 from node.models.judging.reviewer import SPENDING_PARTS
 from node.models.judging.token_odds import (
-    Spot,
+    AnswerPosition,
     compute_excess,
     measure_distance,
 )
 from node.problem import Problem
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.models.model_list import ModelTraits
 from tests.models.real_copies import SCORES
 from tests.models.reporting import WAYS
@@ -112,7 +112,7 @@ def test_a_blamed_seller_wins_the_traffic_back_and_waits_longer_after_each_setba
     record.note_check(0.1, is_public=False)
     assert [*waits, record.wait] == [64, 128]
     for _ in range(6):
-        assert record.fault is Fault.OTHER_MODEL
+        assert record.fault is AnswerFault.OTHER_MODEL
         record.note_check(-0.18, is_public=False)
     assert record.has_passed
 
@@ -135,13 +135,13 @@ def test_only_public_evidence_is_told_and_once(is_public, told):
     ],
 )
 def test_unstated_weights_never_match(stated, are_same):
-    sources = {x: Source(0, ModelTraits("m", *pair, None)) for x, pair in enumerate(stated)}
+    sources = {x: ModelCopy(0, ModelTraits("m", *pair, None)) for x, pair in enumerate(stated)}
     assert have_same_weights(sources, sources) is are_same
 
 
 def test_known_wrong_work_outweighs_half_the_price_but_one_report_does_not():
     def weigh(price, witnesses):
-        return SellerRecord(b"", witnesses_ppm=witnesses * 1_000_000).weigh(price, 0)
+        return CallExperience(b"", witnesses_ppm=witnesses * 1_000_000).weigh(price, 0)
 
     assert weigh(500, 1) < weigh(1_000, 0) < weigh(500, 2) < weigh(500, 3)
 
@@ -149,8 +149,8 @@ def test_known_wrong_work_outweighs_half_the_price_but_one_report_does_not():
 def test_unlikely_claims_are_far_and_a_penalised_token_tells_nothing():
     raw = {b" a": 0.5, b" b": 0.3, b" c": 0.2}
     assert measure_distance({b" x": 1e-9, b" y": 1e-9}, raw) == pytest.approx(0.5)
-    assert compute_excess([Spot("It is a", " b", None)], [raw], "") is None
-    assert compute_excess([Spot("It is", " b", None)], [raw], "") > 0
+    assert compute_excess([AnswerPosition("It is a", " b", None)], [raw], "") is None
+    assert compute_excess([AnswerPosition("It is", " b", None)], [raw], "") > 0
 
 
 async def check_toy(habits, **wishes):
@@ -167,8 +167,8 @@ async def check_toy(habits, **wishes):
         request |= wishes | {"logprobs": True, "top_logprobs": 5}
         lines, inputs = answer_directly(habits, request)
         spots = choose_spots(lines, read_answer(lines), wishes.get("temperature") == 0)
-        check = Check(Answer(b"seller", request, spots, inputs, True), ask, {})
-        if finding := await check.run([Checker(b"copy", b"", True, 0)], True):
+        check = ModelCheck(SellerAnswer(b"seller", request, spots, inputs, True), ask, {})
+        if finding := await check.run([CheckingCopy(b"copy", b"", True, 0)], True):
             excesses.append(finding.excess)
     return excesses
 
@@ -195,8 +195,8 @@ async def test_a_seller_that_miscounts_its_prompt_and_refuses_the_repeat_is_not_
     request |= {"logprobs": True, "top_logprobs": 5}
     lines, inputs = answer_directly({"weights": "other"}, request)
     spots = choose_spots(lines, read_answer(lines), is_greedy=False)
-    check = Check(Answer(b"seller", request, spots, inputs - 1, True), ask, {})
-    assert (await check.run([Checker(b"copy", b"", True, 0)], True)).excess > 0
+    check = ModelCheck(SellerAnswer(b"seller", request, spots, inputs - 1, True), ask, {})
+    assert (await check.run([CheckingCopy(b"copy", b"", True, 0)], True)).excess > 0
 
 
 async def test_the_blame_of_release_0_7_is_checked_again_and_its_report_taken_back(tmp_path):
@@ -206,12 +206,12 @@ async def test_the_blame_of_release_0_7_is_checked_again_and_its_report_taken_ba
     node = SimpleNamespace(home=SimpleNamespace(path=tmp_path))
     await (records := ModelRecords(node)).load()
     reopened, broken = (records.find(*row[:2]) for row in rows)
-    assert (reopened, broken.fault, broken.passed) == (ModelRecord(), Fault.BROKEN, 9)
+    assert (reopened, broken.fault, broken.passed) == (ModelRecord(), AnswerFault.BROKEN, 9)
     assert (records.to_clear, records.grades) == ([bytes([1]) * 32], {})
-    reopened.fault = Fault.OTHER_MODEL
+    reopened.fault = AnswerFault.OTHER_MODEL
     await records.leave()
     await (again := ModelRecords(node)).load()
-    assert (again.find(*rows[0][:2]).fault, again.to_clear) == (Fault.OTHER_MODEL, [])
+    assert (again.find(*rows[0][:2]).fault, again.to_clear) == (AnswerFault.OTHER_MODEL, [])
 
 
 def test_a_client_that_asks_for_few_probabilities_makes_no_difference():
@@ -239,6 +239,6 @@ def test_passes_do_not_cover_answers_that_cannot_be_checked():
 
 async def test_a_text_that_no_request_can_carry_only_ends_its_check():
     request = {"model": "m", "messages": []}
-    answer = Answer(b"seller", request, [Spot("[" * 270_000, " a", None)], 1, True)
-    check = Check(answer, None, {("m", b""): -math.inf})
-    assert await check.run([Checker(b"", b"", True, 0)], True) is None
+    answer = SellerAnswer(b"seller", request, [AnswerPosition("[" * 270_000, " a", None)], 1, True)
+    check = ModelCheck(answer, None, {("m", b""): -math.inf})
+    assert await check.run([CheckingCopy(b"", b"", True, 0)], True) is None

@@ -13,7 +13,7 @@ import pytest
 
 import econode
 from devnet.live_files import read_files
-from devnet.scripted_model import Script, serving
+from devnet.scripted_model import ModelScript, serving
 from node.routes import core as core_routes
 from protocols.calls.metering import FRAME_TOKENS, TEMPLATE_TOKENS
 from protocols.calls.selling import WINDOW_MIN
@@ -44,7 +44,7 @@ def sell(network, tmp_path, request):
     def start(number, *options, **script):
         folder = tmp_path / str(number)
         folder.mkdir()
-        server = stack.enter_context(serving(Script(models=(name,), key=KEY, **script)))
+        server = stack.enter_context(serving(ModelScript(models=(name,), key=KEY, **script)))
         node, options = network.nodes[number], ("--openai", server.url, *options)
         server.name = name
         server.serving = stack.enter_context(

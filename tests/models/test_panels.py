@@ -9,15 +9,15 @@ import pytest
 import trio
 import trio.testing
 
-from node.calls.exchanges import Paid
-from node.calls.orders import Receipt
+from node.calls.exchanges import BilledCall
+from node.calls.orders import CallReceipt
 from node.home.config_calls import Panel
 from node.models.judging.record_book import ModelRecords
-from node.models.panels.ballot import Ballot
+from node.models.panels.ballot import PanelBallot
 from node.models.panels.marking import is_right
-from node.models.panels.members import Members
-from node.models.panels.questions import Question
-from node.models.panels.sitting import Sitting
+from node.models.panels.members import PanelMembers
+from node.models.panels.questions import KnownQuestion
+from node.models.panels.session import PanelSession
 from node.models.panels.spelling import normalize
 from node.models.panels.weights import Weights
 from node.models.thoughts import drop_thoughts
@@ -132,21 +132,21 @@ def test_no_text_makes_the_readers_of_answers_fail():
     ]
     for _ in range(3_000):
         reply, asked, known = ("".join(dice.choices(pieces, k=dice.randrange(9))) for _ in "123")
-        question = Question(asked, known)
+        question = KnownQuestion(asked, known)
         assert is_right(known, question, [question])
         assert is_right(drop_thoughts(reply), question, [question]) in (True, False)
 
 
 QUESTIONS = [
-    Question("What is 6 * 7?", 42),
-    Question("What is the capital of France?", "Paris"),
-    Question("Which lies in Peru: Oslo, Lima or Riga?", "Lima"),
-    Question("Is 7 prime?", "yes"),
-    Question("In which country is Lyon?", "France"),
-    Question("And Italy's capital?", "Rome"),
-    Question("What is 10 - 5?", 5),
-    Question("Is 9 prime?", "no"),
-    Question("中国的首都", "北京"),
+    KnownQuestion("What is 6 * 7?", 42),
+    KnownQuestion("What is the capital of France?", "Paris"),
+    KnownQuestion("Which lies in Peru: Oslo, Lima or Riga?", "Lima"),
+    KnownQuestion("Is 7 prime?", "yes"),
+    KnownQuestion("In which country is Lyon?", "France"),
+    KnownQuestion("And Italy's capital?", "Rome"),
+    KnownQuestion("What is 10 - 5?", 5),
+    KnownQuestion("Is 9 prime?", "no"),
+    KnownQuestion("中国的首都", "北京"),
 ]
 
 
@@ -180,7 +180,7 @@ def test_a_vote_that_stops_early_has_the_whole_votes_winner(seed):
     dice = random.Random(seed)
     weights = [dice.choice([1, 1, 1, 3.5]) for _ in range(dice.randint(2, 7))]
     answers = [dice.choice(["a", "a", "b", "c", None]) for _ in weights]
-    early, whole = Ballot(weights), Ballot(weights)
+    early, whole = PanelBallot(weights), PanelBallot(weights)
     while asked := early.list_next():
         for member in asked:
             early.note(member, answers[member])
@@ -207,16 +207,18 @@ class Models:
         except trio.Cancelled:
             self.cancelled[request["model"]] = withdrawal.is_withdrawn
             raise
-        return Receipt(bytes(32), Paid(1, 1, 1), [])
+        return CallReceipt(bytes(32), BilledCall(1, 1, 1), [])
 
     def make_members(self):
-        return Members(self.ask, "", 600)
+        return PanelMembers(self.ask, "", 600)
 
 
 async def decide(way, answers):
     models = Models(lambda request: answers[int(request["model"])])
     panel = Panel(models=("0", "1", "2"), way=way, judge="3" if way == "judge" else None)
-    sitting = Sitting(panel, {"messages": [{"content": "?"}]}, models.make_members(), [1, 1, 1])
+    sitting = PanelSession(
+        panel, {"messages": [{"content": "?"}]}, models.make_members(), [1, 1, 1]
+    )
     return (await sitting.decide()).text, models
 
 

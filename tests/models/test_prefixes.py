@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from node.models.prefixes import KEPT_SECONDS
 from tests.models.upstream import Upstream, make_meter, make_whole
 

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from identity.errors import InvalidBytes
-from node.calls.wares import CallFailed
+from node.calls.products import CallFailed
 from protocols.calls.metering import TokenMeter, join_request
 from tests.models.upstream import Upstream, make_meter, make_whole
 

@@ -4,7 +4,7 @@ import json
 
 import httpx
 
-from node.calls.wares import Work
+from node.calls.products import CallWork
 from node.models.schemas import ModelOfferRequest, ServedModel
 from node.models.upstream import Server, SoldModel
 from protocols.calls.metering import TokenMeter, join_request
@@ -71,6 +71,6 @@ class Upstream:
 
         if limits is not None:
             meter.narrow(limits)
-        lines, work = [], Work(buyer, meter.body, meter, emit)
+        lines, work = [], CallWork(buyer, meter.body, meter, emit)
         await self.model.run(work)
         return lines, work

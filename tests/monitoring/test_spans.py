@@ -10,7 +10,7 @@ from crdt.tasks import fold_task, get_task
 from identity.keys import compute_peer_id
 from node.monitoring.spans import LAG_MS_MAX, NS_PER_MS, TaskSpans
 from protocols.agents.due_work import list_work
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from tests.ledger.rules.world import START_MS, World
 
 
@@ -118,7 +118,7 @@ def test_a_state_that_was_fetched_hides_what_led_to_it():
     assert [span.name for span in states] == ["working", "verifying"]
 
 
-@pytest.mark.parametrize(("result", "failure"), [(b"", None), (Failure("memory"), "memory")])
+@pytest.mark.parametrize(("result", "failure"), [(b"", None), (RunFailure("memory"), "memory")])
 async def test_what_each_node_runs_is_a_part_of_the_state_that_the_requester_tells(result, failure):
     world = Watched()
     world.run(world.open("alice"))

@@ -7,7 +7,7 @@ from crdt.directory import Directory
 from crdt.items import Card
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
 from node.network.links.transport import PEERS_MAX, Transport
-from node.node import Node
+from node.node import RunningNode
 
 NAMES = [compute_peer_id(PrivateKey(n.to_bytes(32)).public) for n in range(1, PEERS_MAX + 20)]
 
@@ -28,8 +28,8 @@ def test_members_of_the_genesis_come_first_and_the_rest_by_room():
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=Directory()),
     )
-    node._list_addresses = partial(Node._list_addresses, node)
-    found = Node.list_peers(node)
+    node._list_addresses = partial(RunningNode._list_addresses, node)
+    found = RunningNode.list_peers(node)
     assert len(found) == PEERS_MAX
     assert {compute_peer_id(each.public_key) for each in found} >= set(NAMES[-4:])
     assert {each.multiaddr for each in found} == {"/ip4/192.0.2.2/tcp/2"}
@@ -53,10 +53,12 @@ def test_a_member_that_moved_is_found_by_its_card():
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=SimpleNamespace(get_card=cards.get)),
     )
-    node._list_addresses = partial(Node._list_addresses, node)
+    node._list_addresses = partial(RunningNode._list_addresses, node)
 
     def find(peer):
-        return [p.multiaddr for p in Node.list_peers(node) if p.public_key == parse_peer_id(peer)]
+        return [
+            p.multiaddr for p in RunningNode.list_peers(node) if p.public_key == parse_peer_id(peer)
+        ]
 
     assert (find(moved), find(settled)) == ([now, home], [home])
     node.config.network.peers[moved] = chosen = "/dns4/moved.example/tcp/1"

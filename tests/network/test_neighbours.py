@@ -52,7 +52,7 @@ class Group:
 @pytest.fixture
 def group(monkeypatch):
     made = Group()
-    monkeypatch.setattr(neighbours, "Group", made)
+    monkeypatch.setattr(neighbours, "MulticastGroup", made)
     monkeypatch.setattr(neighbours, "list_places", lambda: [HOME])
     return made
 

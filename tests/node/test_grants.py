@@ -10,7 +10,7 @@ import trio
 
 from node.grants import book as grant_book
 from node.grants.book import open_book
-from node.grants.records import Hold
+from node.grants.records import CreditHold
 from node.home.folder import Home
 from node.maintenance import doctor_tokens
 from node.problem import Problem
@@ -20,7 +20,7 @@ HOUR_MS = 3_600_000
 
 
 def make_hold(grant, most, kind="sum", operation=b"o" * 32):
-    return Hold(
+    return CreditHold(
         operation=operation,
         item=0,
         grant=grant.id,

@@ -12,7 +12,7 @@ from node.api import bodies
 from node.client import http
 from node.home.folder import Home
 from node.membership.invitations.file import read_file
-from node.membership.invitations.founding import Founder
+from node.membership.invitations.founding import FounderIntroduction
 from node.problem import Problem
 
 FOREIGN = "\x00\x1b\x7f\x85\x9b\xad\u034f\u061c\u200b\u200f\u2028\u2029\u202e\u2066\ufeff\U000e0041"
@@ -55,7 +55,7 @@ def test_lone_surrogates_become_escapes():
 def test_wrong_json_is_a_problem_whatever_is_wrong_with_it(tmp_path, data):
     for read in (bodies.parse, http.decode_json):
         with pytest.raises(Problem):
-            read(data, Founder)
+            read(data, FounderIntroduction)
     home = Home(tmp_path)
     home.info_path.write_bytes(data)
     assert home.load_info() is None

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.home.config import Log
+from node.home.config import LogConfig
 from node.home.folder import Home
 from node.logger.file import keep_log
 from node.logger.filter import OwnRecords
@@ -95,10 +95,10 @@ def test_level_and_format_are_the_configuration_s(tmp_path):
     home.load_peer_id = lambda: "12D3"
     logger = logging.getLogger("econode.test")
     try:
-        with keep_log(home, Log(level="warning", format="json")):
+        with keep_log(home, LogConfig(level="warning", format="json")):
             logger.info("quiet", extra=about("quiet"))
             logger.warning("loud", extra=about("loud"))
-        with keep_log(home, Log(level="debug")):
+        with keep_log(home, LogConfig(level="debug")):
             logger.debug("whisper", extra=about("whisper"))
             logging.getLogger("trio").debug("noise")
     finally:
@@ -115,7 +115,7 @@ def test_a_log_that_cannot_be_written_gives_one_line_and_goes_on_later(tmp_path,
     home.load_peer_id = lambda: "12D3"
     home.log_path.mkdir()
     try:
-        with keep_log(home, Log(level="warning")):
+        with keep_log(home, LogConfig(level="warning")):
             for text in ("one", "two"):
                 logger.warning(text, extra=about(text))
             home.log_path.rmdir()
@@ -156,7 +156,7 @@ def test_a_calm_terminal_gets_few_lines_and_the_file_all(tmp_path, capsys):
     home, logger = Home(tmp_path), logging.getLogger("econode.test")
     home.load_peer_id = lambda: "12D3"
     try:
-        with keep_log(home, Log(), is_calm=True):
+        with keep_log(home, LogConfig(), is_calm=True):
             for _ in range(50):
                 logger.info("", extra=about("task_opened"))
                 logger.info("", extra=about("capability_ended"))

@@ -7,7 +7,7 @@ import pytest
 
 from node.grants import makers
 from node.grants.purse import ASKER, Asker
-from node.grants.records import Hold
+from node.grants.records import CreditHold
 from node.problem import Problem
 
 SUBJECT, MAKER, OTHER = b"s" * 32, 1, 2
@@ -27,7 +27,9 @@ def asking(token, kind, holders, committee=b"work"):
     """Each of the tokens in `holders` has a hold of this kind, in this order."""
     same = {"item": 0, "committee": committee, "position": 0, "subject": SUBJECT, "most": 0}
     holds = {
-        b"%d" % nonce: [Hold(operation=b"%d" % nonce, grant=x, nonce=nonce, kind=kind, **same)]
+        b"%d" % nonce: [
+            CreditHold(operation=b"%d" % nonce, grant=x, nonce=nonce, kind=kind, **same)
+        ]
         for nonce, x in enumerate(holders)
     }
     before = ASKER.set(Asker(SimpleNamespace(holds=holds), SimpleNamespace(id=token, name="shop")))

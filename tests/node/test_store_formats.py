@@ -10,9 +10,9 @@ import pytest
 import trio
 
 from econode.errors import Error
-from econode.exec.folders.history import History, locate_history
+from econode.exec.folders.history import ProjectHistory, locate_history
 from econode.exec.formats.manifest import make_key
-from econode.functions.results.cache import Cache
+from econode.functions.results.cache import ResultCache
 from econode.gateways.a2a_tasks import TaskBook
 from econode.machine.databases import Format, NewerFormat, open_database
 from econode.problem import Problem
@@ -79,16 +79,16 @@ class Notes:
         self.path = locate_history("/project")
 
     def write(self):
-        with closing(History("/project")) as history:
+        with closing(ProjectHistory("/project")) as history:
             history.put("topic", {b"key": b"value"})
 
     def check(self):
-        with closing(History("/project")) as history:
+        with closing(ProjectHistory("/project")) as history:
             assert history.read("topic") == {b"key": b"value"}
 
     def refuse(self):
         with pytest.raises(Problem) as raised:
-            History("/project")
+            ProjectHistory("/project")
         return raised.value.render()
 
 
@@ -99,16 +99,16 @@ class Results:
         self.path = folder / "calls.sqlite3"
 
     def write(self):
-        with closing(Cache(self.path.parent, "spot", 0.0)) as cache:
+        with closing(ResultCache(self.path.parent, "spot", 0.0)) as cache:
             cache.record_task(self.call, InputLocation("ab", 0, 1))
 
     def check(self):
-        with closing(Cache(self.path.parent, "spot", 0.0)) as cache:
+        with closing(ResultCache(self.path.parent, "spot", 0.0)) as cache:
             assert cache.find(self.call) == InputLocation("ab", 0, 1)
 
     def refuse(self):
         with pytest.raises(Error) as raised:
-            Cache(self.path.parent, "spot", 0.0)
+            ResultCache(self.path.parent, "spot", 0.0)
         return str(raised.value)
 
 

@@ -27,7 +27,7 @@ from protocols.messages import (
 )
 from protocols.pbft.committee import Committee
 from protocols.pbft.evidence import check_equivocation
-from protocols.step import Equivocation, Executed, Send, Step
+from protocols.step import BatchToStore, Equivocation, Send, Step
 from tests.pbft.scenario_words import START_MS, Batch, Words
 
 CHANGES = ("persist", "vote", "send", "execute", "certify", "serve", "stop")
@@ -63,7 +63,7 @@ class Teller:
     def _tell_row(self, kind: str, view: int, seq: int) -> str:
         return f"persist {kind} v{view}" + (f" s{seq}" if seq else "")
 
-    def _tell_executed(self, done: Executed) -> str:
+    def _tell_executed(self, done: BatchToStore) -> str:
         return (
             f"execute s{done.position} {self.words.call(done.digest)}"
             f" {self.tell_operations(done.operations)} t={self.tell_time(done.time_ms)}"

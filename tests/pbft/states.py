@@ -9,13 +9,13 @@ from protocols.messages import Checkpoint, GiveState, OfferState
 from protocols.pbft.application import Application
 from protocols.state_tree import digest_state
 from protocols.step import (
+    BatchToStore,
     ChunkFetched,
     EndsProven,
-    Executed,
     Persist,
     ServeChunks,
     ServeOffer,
-    Snapshot,
+    StateSnapshot,
     TransferBegun,
     Transferred,
 )
@@ -25,13 +25,13 @@ class States:
     """The states that one node keeps: its snapshots, and the one that it fetches."""
 
     def __init__(self) -> None:
-        self.snapshots: dict[int, Snapshot] = {}
+        self.snapshots: dict[int, StateSnapshot] = {}
         self.coming: TransferBegun | None = None
         self.chunks: dict[int, bytes] = {}
         self.ends: dict[int, EpochEnd] = {}
         """By the epoch that ended."""
 
-    def note_certified(self, executed: Executed, certificate: bytes) -> None:
+    def note_certified(self, executed: BatchToStore, certificate: bytes) -> None:
         """Keep what shows others who came after the members that certified this batch."""
         header, items = executed.entry.header, executed.entry.items
         if find_epoch_began(items) is not None:
@@ -39,12 +39,12 @@ class States:
             self.ends[read_ended(end)] = end
 
     def keep(
-        self, event: Snapshot | TransferBegun | ChunkFetched | Transferred | EndsProven
+        self, event: StateSnapshot | TransferBegun | ChunkFetched | Transferred | EndsProven
     ) -> None:
         match event:
             case EndsProven():
                 self.ends |= {read_ended(end): end for end in event.ends}
-            case Snapshot():
+            case StateSnapshot():
                 self.snapshots[event.position] = event
                 for old in sorted(self.snapshots)[:-2]:
                     del self.snapshots[old]
@@ -58,7 +58,7 @@ class States:
                 state = b"".join(data for _, data in sorted(self.chunks.items()))
                 assert len(state) == event.size
                 certified = (event.committee, event.position, event.certificate)
-                self.snapshots[event.position] = Snapshot(*certified, state)
+                self.snapshots[event.position] = StateSnapshot(*certified, state)
                 self.ends |= {read_ended(end): end for end in event.epochs}
                 self.coming, self.chunks = None, {}
 

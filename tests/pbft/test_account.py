@@ -7,7 +7,7 @@ import trio.testing
 from crdt import log
 from identity import envelope
 from identity.errors import EconodeError
-from node.pbft.account import BROADCAST_DELAY_SECONDS, Account, Ordered
+from node.pbft.account import BROADCAST_DELAY_SECONDS, Account, SubmittedOperation
 from node.pbft.journal import Journal
 from protocols.ledger.operations.operation import (
     BidCommitment,
@@ -17,9 +17,9 @@ from protocols.ledger.operations.operation import (
 )
 from protocols.messages import Submit
 from protocols.pbft import submitter
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.submitter import RESEND_MS, Submitter
-from protocols.step import Executed, Send, Step
+from protocols.step import BatchToStore, Send, Step
 from tests.pbft.world import World
 
 
@@ -46,17 +46,17 @@ class Bench:
         submitter = Submitter(world.committee, world.client, 1)
         self.account = Account(self.queue, self.seat, submitter)
 
-    def submit(self) -> Ordered:
+    def submit(self) -> SubmittedOperation:
         ordered = self.account.try_submit(Transfer(to=self.committee.members[0], amount=1))
         assert ordered is not None
         return ordered
 
-    def execute(self, *requests: Request) -> Executed:
+    def execute(self, *requests: VerifiedOperation) -> BatchToStore:
         application = self.seat.core.application
         position = application.get_position() + 1
         application.execute(position, 0, bytes(32), requests)
         entry = log.append(self.committee.id, position, bytes(32), 0, [])
-        return Executed(
+        return BatchToStore(
             committee=self.committee.id,
             position=position,
             digest=bytes(32),

@@ -15,7 +15,7 @@ from node.pbft.confirmer import (
     is_due,
 )
 from protocols.pbft.catch_up import STATUS_STUCK_MS
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from tests.crdt.samples import KINDS, make_facts
 
 ONE, OTHER = b"1" * 16, b"2" * 16
@@ -81,7 +81,7 @@ async def test_a_busy_committee_does_not_hold_up_a_quiet_one(nursery, autojump_c
 async def test_the_steps_of_a_task_share_the_head_of_the_last(nursery, autojump_clock):
     def choose(*kinds):
         facts = tuple(make_facts(kind)[1] for kind in kinds)
-        return choose_quiet_s(Executed(ONE, 1, b"", 0, (), (), (), None, facts))
+        return choose_quiet_s(BatchToStore(ONE, 1, b"", 0, (), (), (), None, facts))
 
     assert choose() == choose(Paid) == QUIET_SECONDS
     rig = Rig(nursery)

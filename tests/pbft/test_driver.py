@@ -8,7 +8,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from node.network.links.transport import Inbound
-from node.network.links.turns import Turns
+from node.network.links.turns import PeerTurns
 from node.pbft.driver import Driver
 from node.pbft.serving import Serving
 from node.pbft.vote_log import VoteLogError
@@ -28,7 +28,7 @@ class Rig:
         self.is_quick, self.is_synced = lambda: is_quick, trio.Event()
         self.is_member, self.sharing, self.at_once = lambda _: True, None, nullcontext
         self.is_stranger = lambda _: False
-        self.inbound = Turns(self.is_member, 100, 1 << 20)
+        self.inbound = PeerTurns(self.is_member, 100, 1 << 20)
         self.driver = Driver(self, self, SimpleNamespace(), self)
 
     def arrive(self, name):

@@ -5,7 +5,13 @@ import pytest
 from protocols.ledger.operations.operation import Operation, Transfer
 from protocols.messages import Batches, CommittedBatch
 from protocols.pbft.pace import GAP_MS_ALLOWED
-from protocols.pbft.pool import GATHER_MS, GATHER_MS_MAX, GATHER_OPERATIONS_MAX, Pool, Request
+from protocols.pbft.pool import (
+    GATHER_MS,
+    GATHER_MS_MAX,
+    GATHER_OPERATIONS_MAX,
+    RequestPool,
+    VerifiedOperation,
+)
 from protocols.router import encode_frame
 from tests.pbft.world import COMMITTEE, Node, World
 
@@ -219,8 +225,10 @@ def test_more_than_a_few_operations_wait_for_nobody() -> None:
 def test_long_operations_wait_longer_for_company_but_within_a_bound() -> None:
     waits = []
     for size in (300, 600, 60_000):
-        pool = Pool(lambda _: 1)
-        pool.add(Request(b"digest", b"signer", Operation(1, Transfer(b"", 1)), bytes(size)), 0)
+        pool = RequestPool(lambda _: 1)
+        pool.add(
+            VerifiedOperation(b"digest", b"signer", Operation(1, Transfer(b"", 1)), bytes(size)), 0
+        )
         waits.append(pool.find_gathered_ms(0, lambda _: True))
         assert pool.find_gathered_ms(0, lambda _: False) is None
     assert GATHER_MS == waits[0] < waits[1] < waits[2] == GATHER_MS_MAX < GAP_MS_ALLOWED

@@ -7,7 +7,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from crdt.facts import Rejected
-from node.pbft.payer import Payer
+from node.pbft.payer import TransferBatcher
 from node.schemas.refusals import Rejection
 from protocols.ledger.operations.operation import Transfer
 from protocols.ledger.operations.payments import PAYMENTS_MAX
@@ -20,7 +20,7 @@ TO = b"t" * 32
 class Rig(Bench):
     def __init__(self, nursery):
         super().__init__()
-        self.nursery, self.payer, self.ended = nursery, Payer(self.account), {}
+        self.nursery, self.payer, self.ended = nursery, TransferBatcher(self.account), {}
         nursery.start_soon(self.payer.run)
 
     async def pay(self, *amounts, keep=None):

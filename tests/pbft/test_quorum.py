@@ -15,7 +15,7 @@ from identity.errors import InvalidBytes
 from protocols.messages import COMMIT_KIND, Commit
 from protocols.pbft.committee import Committee, compute_faults, compute_quorum
 from protocols.pbft.proof import check_commit_proof
-from protocols.pbft.quorum import Tally
+from protocols.pbft.quorum import VoteTally
 from tests.pbft.scenario_words import spoil
 from tests.pbft.world import COMMITTEE, NETWORK, make_keys
 
@@ -100,7 +100,7 @@ def test_a_tally_counts_as_one_who_only_keeps_a_list(
 ) -> None:
     """Counted are only signers of a good vote for the digest, each once; and everybody whose
     first vote is a good one for it. Evidence is two good votes of one signer that differ."""
-    tally, heard = Tally(), list[tuple[int, int, bool]]()
+    tally, heard = VoteTally(), list[tuple[int, int, bool]]()
     for index, (signer, digest, is_good, is_direct) in enumerate(ballot[1]):
         statement = vote(signer, digest, 1, 0, is_good)
         try:

@@ -5,7 +5,7 @@ from hashlib import sha256
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols.ledger.splits import OwnBatch, Search, compute_digest
+from protocols.ledger.splits import OwnBatch, SplitSearch, compute_digest
 from protocols.messages import Batches, CommittedBatch
 
 COMMITTEE = bytes(16)
@@ -24,7 +24,7 @@ def make_history(times):
 
 def search(ours, theirs, page, *, held_from=1, sends_hash=True):
     own = {at: OwnBatch(compute_digest(x), previous) for at, (x, previous) in ours.items()}
-    found, rounds = Search(min(len(ours), len(theirs))), 0
+    found, rounds = SplitSearch(min(len(ours), len(theirs))), 0
     while (start := found.position) is not None:
         held = [at for at in range(start, start + page) if at in theirs and start >= held_from]
         previous = theirs[start][1] if held and sends_hash else b""

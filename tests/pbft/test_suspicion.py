@@ -7,7 +7,7 @@ import pytest
 
 from protocols.ledger.outages import LATENESS_MS_MAX
 from protocols.messages import Status
-from protocols.pbft.pace import DEBT_MS_MAX, GAP_MS_ALLOWED, Pace
+from protocols.pbft.pace import DEBT_MS_MAX, GAP_MS_ALLOWED, PrimaryPace
 from protocols.pbft.suspicion import EARLY_PAUSE_MS, LINK_GRACE_MS
 from protocols.pbft.view_change import TIMEOUT_MS
 from tests.pbft.world import COMMITTEE, Node, World
@@ -308,7 +308,7 @@ class Clock:
 
     def __init__(self, views: int = 4) -> None:
         self.now_ms = 1_000_000
-        self.pace = Pace(views)
+        self.pace = PrimaryPace(views)
         self.pace.begin_view(self.now_ms)
 
     def run(self, gap_ms: int, count: int, operations: int = 1, *, backlog: bool = False) -> int:

@@ -31,15 +31,15 @@ from protocols.messages import (
     Prepare,
     Submit,
 )
-from protocols.pbft.application import Outcome
+from protocols.pbft.application import BatchOutcome
 from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.trail import Trail
 from protocols.router import Router, Seat, decode_frame, encode_frame, pack_votes
 from protocols.state_tree import STATE_BYTES_MAX, digest_state
 from protocols.step import (
-    Executed,
+    BatchToStore,
     Persist,
     ServeBatches,
     ServeChunks,
@@ -99,12 +99,12 @@ class NonceApplication:
     def admit(self, signer: bytes, operation: Operation) -> str | None:
         return None if operation.nonce >= self.get_next_nonce(signer) else "old_nonce"
 
-    def awaits_company(self, requests: Iterable[Request]) -> bool:
+    def awaits_company(self, requests: Iterable[VerifiedOperation]) -> bool:
         return len(list(requests)) < self.company
 
     def execute(
-        self, seq: int, time_ms: int, digest: bytes, requests: Sequence[Request]
-    ) -> Outcome:
+        self, seq: int, time_ms: int, digest: bytes, requests: Sequence[VerifiedOperation]
+    ) -> BatchOutcome:
         assert seq == self.position + 1
         self.position = seq
         self.time_ms = max(self.time_ms, time_ms)
@@ -126,7 +126,7 @@ class NonceApplication:
         items = [encode_fact(fact) for fact in facts]
         entry = log.append(COMMITTEE, seq, self.head, self.time_ms, items)
         self.head = entry.header.hash()
-        return Outcome(entry, tuple(facts))
+        return BatchOutcome(entry, tuple(facts))
 
     def begin_epoch(self, members: tuple[bytes, ...]) -> EpochBegan:
         epoch = len(self.committees)
@@ -166,7 +166,7 @@ class NonceApplication:
         return ()
 
 
-def load_all(operations: Sequence[bytes], committee: Committee) -> list[Request]:
+def load_all(operations: Sequence[bytes], committee: Committee) -> list[VerifiedOperation]:
     return [parse_request(data, committee)[0] for data in operations]
 
 
@@ -176,7 +176,7 @@ class Node:
     def __init__(self, world: World, key: PrivateKey) -> None:
         self.world, self.key = world, key
         self.rows: dict[tuple[int, str, int], Persist] = {}
-        self.ledger: list[Executed] = []
+        self.ledger: list[BatchToStore] = []
         self.states = States()
         self.certificates: dict[int, bytes] = {}
         self.certified = 0
@@ -234,7 +234,7 @@ class Node:
                 self.crash()
                 return
         for event in step.get_history():
-            if isinstance(event, Executed):
+            if isinstance(event, BatchToStore):
                 self.ledger.append(event)
             else:
                 self.states.keep(event)

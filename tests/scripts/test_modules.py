@@ -11,11 +11,19 @@ from wasmtime import wat2wasm
 
 from econode.formats.script import pack, read
 from node.agents.capabilities import list_capabilities
-from node.agents.work.executor import Completed, Executor, Limits
+from node.agents.work.executor import CallLimits, CapabilityExecutor, Completed
 from node.home.built_in import WASM
 from node.home.config import Config
 from node.scripts import compiler, modules, wasi
-from node.scripts.disk import CREATE, DIRECTORY, DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
+from node.scripts.disk import (
+    CREATE,
+    DIRECTORY,
+    DISK_BYTES_MAX,
+    NAMES_MAX,
+    Denied,
+    Errno,
+    ScriptDisk,
+)
 
 
 def make(body, more='(memory (export "memory") 1)'):
@@ -74,7 +82,9 @@ def test_input_arguments_and_files_go_in_and_out():
 
 async def test_a_worker_gets_the_same_bytes_and_burns_only_fuel_that_is_bought(nursery, tmp_path):
     (spec,) = list_capabilities(Config(capability=(WASM,)))
-    executor = Executor([spec], Limits(wall_s=0.001), 1, tmp_path)  # sold time comes on top
+    executor = CapabilityExecutor(
+        [spec], CallLimits(wall_s=0.001), 1, tmp_path
+    )  # sold time comes on top
     await nursery.start(executor.run)
     request = pack(*GIVEN, fuel=4 * 10**9)
     for _ in range(3):  # it has no room for the memory of two runs
@@ -141,9 +151,9 @@ def test_a_file_that_has_no_place_is_named(name):
 
 
 def test_files_are_moved_listed_and_bounded():
-    disk = Disk()
+    disk = ScriptDisk()
     disk.put("f", b"x")
-    system = wasi.System([], b"", disk, lambda _: None)
+    system = wasi.WasiPreview1([], b"", disk, lambda _: None)
     system.memory = memoryview(bytearray(b"d/f".ljust(100)))
     system.path_create_directory(3, 0, 1)
     system.path_rename(3, 2, 1, 3, 0, 3)
@@ -165,10 +175,10 @@ class Program:
     """Calls the system as a module does, with paths for texts."""
 
     def __init__(self, *files):
-        self.disk = Disk()
+        self.disk = ScriptDisk()
         for name in files:
             self.disk.put(name, b"x")
-        self.system = wasi.System([], b"", self.disk, lambda _: None)
+        self.system = wasi.WasiPreview1([], b"", self.disk, lambda _: None)
         self.system.memory = memoryview(bytearray(4_096))
 
     def __call__(self, name, *given):
@@ -256,10 +266,10 @@ def test_two_tasks_draw_other_numbers():
 
 @given(st.randoms(use_true_random=True))
 def test_no_call_raises_what_would_cost_the_agent_its_deposit(rng):
-    system = wasi.System(["a"], b"input", Disk(), lambda _: None)
+    system = wasi.WasiPreview1(["a"], b"input", ScriptDisk(), lambda _: None)
     numbers = (0, 0, 1, 1, 2, 3, 3, 3, 4, 8, 8, 66, 255, -1, 1 << 63, (1 << 63) - 1)
     for name, taken in rng.choices(sorted(wasi.SIGNATURES.items()), k=500):
         system.memory = memoryview(bytearray(b"a/b/..\xff\0" + struct.pack("<II", 1, 5) * 31))
         values = [rng.choice(numbers) % (1 << (32 if each == "i" else 64)) for each in taken]
-        with contextlib.suppress(Denied, wasi.Ended):
+        with contextlib.suppress(Denied, wasi.ScriptEnded):
             getattr(system, name)(*values)

@@ -16,14 +16,14 @@ from hypothesis import strategies as st
 from econode.formats.script import pack, unpack
 from econode.work import Result
 from node.agents.capabilities import list_capabilities
-from node.agents.work.executor import Completed, Executor, Limits
+from node.agents.work.executor import CallLimits, CapabilityExecutor, Completed
 from node.agents.work.worker_process import environment
 from node.home.built_in import PYTHON
 from node.home.config import Config
 from node.problem import Problem
 from node.scripts import wasi2
-from node.scripts.disk import DISK_BYTES_MAX, Disk
-from node.scripts.host import Ended
+from node.scripts.disk import DISK_BYTES_MAX, ScriptDisk
+from node.scripts.host import ScriptEnded
 from node.scripts.prepare import CACHE_VARIABLE, can_run_scripts, prepare_scripts
 from node.scripts.python import OUT_OF_FUEL
 
@@ -193,7 +193,7 @@ def test_what_depends_on_the_machine_is_no_result(run):
 
 async def test_a_worker_has_room_for_the_largest_requests_in_a_row(run, nursery, tmp_path):
     (spec,) = list_capabilities(Config(capability=(PYTHON,)))
-    executor = Executor([spec], Limits(), 1, tmp_path)
+    executor = CapabilityExecutor([spec], CallLimits(), 1, tmp_path)
     await nursery.start(executor.run)
     source = "import sys; print(len(open('a').read()), len(sys.stdin.buffer.read()))\n"
     size = DISK_BYTES_MAX - 1_000
@@ -216,14 +216,16 @@ def test_a_file_that_has_no_place_is_named(run, files):
 def test_no_call_raises_what_would_cost_the_agent_its_deposit(run, rng):
     from node.scripts import sandbox
 
-    disk = Disk()
+    disk = ScriptDisk()
     disk.put("a/b", b"content")
-    system = wasi2.System(["a"], {"A": "b"}, b"input", disk, lambda _: None, lambda _: 64, b"")
+    system = wasi2.WasiPreview2(
+        ["a"], {"A": "b"}, b"input", disk, lambda _: None, lambda _: 64, b""
+    )
     numbers = (0, 0, 1, 1, 1, 2, 2, 3, 3, 4, 5, 6, 8, 66, 255, -1, 1 << 63)
     calls = [each for each in sandbox._load_interpreter()[2] if "sockets" not in each[0]]
     for interface, name, _, bits in rng.choices(calls, k=1_000):
         system.memory = memoryview(bytearray(b"a/b/..\xff\0" + struct.pack("<II", 1, 5) * 63))
-        with contextlib.suppress(Ended):
+        with contextlib.suppress(ScriptEnded):
             given = system.serve(interface, name, [rng.choice(numbers) % (1 << n) for n in bits])
             assert given is None or 0 <= given < 1 << 63
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from econode.exec.describe.options import Options
-from econode.exec.place.auction import Ranking, Ties
+from econode.exec.place.auction import RankedBids, Ties
 from econode.schemas.commands import CommandBid, CommandBids
 from node.problem import Problem
 from node.services import agreed_prices, readers
@@ -91,7 +91,7 @@ def test_free_work_at_first_agrees_to_the_default_price_only(node):
     )
 
 
-def test_a_seller_of_many_wares_pushes_out_only_its_own_prices(node, monkeypatch):
+def test_a_seller_of_many_products_pushes_out_only_its_own_prices(node, monkeypatch):
     monkeypatch.setattr(agreed_prices, "ENTRIES_MAX", 4)
     prices = AgreedPrices(node)
     prices.note_purchase(BOB, COMMANDS, price_time(100))
@@ -105,7 +105,7 @@ def make_bid(peer, **fields):
 
 
 def list_usable(bids, known=(), **options):
-    ranking = Ranking(Options(argv=["true"], **options), CommandBids(tuple(bids)), Ties(known))
+    ranking = RankedBids(Options(argv=["true"], **options), CommandBids(tuple(bids)), Ties(known))
     return [bid.peer for bid in ranking.bids if not bid.obstacle]
 
 

@@ -16,15 +16,15 @@ from trio.testing import wait_all_tasks_blocked
 
 from identity.keys import PrivateKey, compute_peer_id
 from node.agents.work import guests
-from node.agents.work.admission import Admission
+from node.agents.work.admission import RunAdmission
 from node.agents.work.context import RunContext
 from node.agents.work.guests import Guests, Visit
-from node.home.config import Agent, Config, Sharing
+from node.home.config import AgentConfig, Config, SharingConfig
 from node.machine import priority
 from node.machine.held_time import HeldTime
-from node.machine.turn import Turn
+from node.machine.turn import PackTurns
 from node.sharing import schedule
-from node.sharing.blocking import Blocking
+from node.sharing.blocking import AccountBlocks
 from node.sharing.commands import _read_hours
 from tests.waiting import wait_until
 
@@ -42,7 +42,7 @@ GIB = 1 << 30
     ],
 )
 def test_the_machine_works_only_in_its_hours(typed, working):
-    settings = Sharing(hours=_read_hours(typed))
+    settings = SharingConfig(hours=_read_hours(typed))
     clock = (datetime(2030, 1, 1, hour) for hour in range(24))
     assert {x.hour for x in clock if not schedule.find_absence(settings, x, False)} == working
 
@@ -56,7 +56,9 @@ def test_unclear_hours_are_refused(typed):
 def test_a_pause_ends_at_its_time():
     now = datetime(2030, 1, 1)
     ends = [0, int(now.timestamp()) + 1, int(now.timestamp())]
-    found = [schedule.find_absence(Sharing(paused=True, resume_at=x), now, False) for x in ends]
+    found = [
+        schedule.find_absence(SharingConfig(paused=True, resume_at=x), now, False) for x in ends
+    ]
     assert [each[:6] for each in found] == ["paused", "paused", ""]
 
 
@@ -75,7 +77,7 @@ def test_only_the_machines_own_battery_counts(tmp_path, monkeypatch, supplies, e
         lay_out(tmp_path / str(number), files)
     monkeypatch.setattr(schedule, "SUPPLIES", tmp_path)
     assert schedule.read_on_battery() is expected
-    absence = schedule.find_absence(Sharing(on_battery=False), datetime.now(), bool(expected))
+    absence = schedule.find_absence(SharingConfig(on_battery=False), datetime.now(), bool(expected))
     assert absence == ("on battery" if expected else "")
 
 
@@ -188,7 +190,9 @@ def machine(monkeypatch):
     monkeypatch.setattr(guests, "yields_to_all_programs", lambda: False)
     found.guests = Guests(found.slots)
     found.guests.owner = b"owner"
-    found.guests.configure(Config(sharing=Sharing(priority="idle"), agent=Agent(workers=3)))
+    found.guests.configure(
+        Config(sharing=SharingConfig(priority="idle"), agent=AgentConfig(workers=3))
+    )
 
     async def run(context, memory_bytes=0):
         visit = Visit(context)
@@ -233,7 +237,7 @@ async def test_a_starved_run_is_handed_back(machine, nursery, monkeypatch, autoj
 
 
 def start_turn(machine, nursery, buyer, used_s=60, may_freeze=True):
-    turn = Turn(3_600)
+    turn = PackTurns(3_600)
     turn.may_freeze = may_freeze
     turn.rewind(used_s)
     nursery.start_soon(machine.run, RunContext(buyer, turn=turn), GIB)
@@ -277,7 +281,7 @@ async def test_a_pause_freezes_long_runs_whose_buyers_wait(machine, nursery, aut
 
 @pytest.mark.parametrize("level", ["idle", "normal"])
 async def test_a_frozen_run_gives_up_needed_memory(machine, nursery, autojump_clock, level):
-    machine.guests.configure(Config(sharing=Sharing(priority=level)))
+    machine.guests.configure(Config(sharing=SharingConfig(priority=level)))
     nursery.start_soon(machine.guests.run)
     turn = start_turn(machine, nursery, b"long")
     await wait_all_tasks_blocked()
@@ -299,13 +303,13 @@ async def test_a_long_starved_run_goes_on(machine, nursery, monkeypatch, autojum
 
 
 def test_a_block_stops_no_run_that_is_owed():
-    admission = Admission(serves=lambda *_: False)
+    admission = RunAdmission(serves=lambda *_: False)
     contexts = RunContext(b"guest"), RunContext(b"guest", is_owed=True)
     assert [bool(admission.find_refusal(b"", each)) for each in contexts] == [True, False]
 
 
 async def test_held_time_is_not_billed(machine, autojump_clock):
-    turn = Turn(60)
+    turn = PackTurns(60)
     with turn.measure():
         await machine.run(RunContext(b"guest", turn=turn))
     assert turn.read_ms() == 9_000
@@ -316,11 +320,15 @@ def test_a_block_reaches_the_invited_only_if_asked(tmp_path):
     node = SimpleNamespace(key=me, config=Config(), home=SimpleNamespace(path=tmp_path))
     node.main = MagicMock()  # its ledger has every account
     node.services = MagicMock()
-    blocking, named = Blocking(node), (compute_peer_id(ann.public),)
+    blocking, named = AccountBlocks(node), (compute_peer_id(ann.public),)
     pairs = ((me, ann), (passing, ann), (bob, passing))
     blocking.payers = {x.public: y.public for x, y in pairs} | {ann.public: None, cy.public: None}
     found = []
-    for settings in (Sharing(), Sharing(blocked=named), Sharing(blocked_with_invited=named)):
+    for settings in (
+        SharingConfig(),
+        SharingConfig(blocked=named),
+        SharingConfig(blocked_with_invited=named),
+    ):
         blocking.configure(settings)
         found.append([x for x in (me, ann, bob, cy, new) if blocking.is_blocked(x.public)])
     assert found == [[], [ann], [ann, bob, new]]

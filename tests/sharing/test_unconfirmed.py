@@ -6,7 +6,7 @@ import pytest
 
 from identity.keys import compute_peer_id
 from node.home.config_file import load_config
-from node.home.config_sharing import GRANT_KEYS, Sharing
+from node.home.config_sharing import GRANT_KEYS, SharingConfig
 from node.sharing.unconfirmed import mark_unconfirmed, suspend_rights
 from tests.membership.machines.test_roster import KEYS
 
@@ -35,4 +35,6 @@ def test_a_home_waits_exactly_if_it_gives_a_right(tmp_path, line):
     mark_unconfirmed(home)
     assert home.unconfirmed_path.exists() == bool(line)
     config = load_config(home.config_path, environment={})
-    assert suspend_rights(config, config.sharing, ME) == Sharing(blocked=(PEER,) * (PEER in line))
+    assert suspend_rights(config, config.sharing, ME) == SharingConfig(
+        blocked=(PEER,) * (PEER in line)
+    )

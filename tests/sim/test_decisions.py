@@ -5,7 +5,7 @@ import pytest
 from crdt.facts import Settled
 from crdt.facts.amendments import RulesAmended
 from devnet.sim.market.decisions import CHEATS, run_poll, run_pure_buyer
-from devnet.sim.market.parties.workloads import Setting
+from devnet.sim.market.parties.workloads import RulesSetting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from protocols.ledger.books import Books
@@ -33,7 +33,7 @@ def test_an_allowance_keeps_a_pure_buyer_going():
 
 
 def test_receipts_without_the_files_earn_nothing(monkeypatch):
-    plan = make_plan(6, "withheld_delivery", setting=Setting(is_plain=True))
+    plan = make_plan(6, "withheld_delivery", setting=RulesSetting(is_plain=True))
     world = MarketWorld(plan).run()
     ends = [
         x for x in world.log if isinstance(x, Settled) and (x.task, x.round) in world.kept_files

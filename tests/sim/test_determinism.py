@@ -11,7 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from devnet.sim.cli import app
-from devnet.sim.plan import Byzantine, Plan, make_plan
+from devnet.sim.plan import ByzantineMember, WorldPlan, make_plan
 from devnet.sim.run import run_world
 
 pytestmark = pytest.mark.networks
@@ -69,7 +69,7 @@ def test_shortcuts_change_nothing(behaviour):
         healed_ms=5_000,
         healed_ms_max=5_000,
         has_tasks=False,
-        byzantine=(Byzantine(1, behaviour),) if behaviour else (),
+        byzantine=(ByzantineMember(1, behaviour),) if behaviour else (),
     )
     quick = run_world(plan)
     exact = run_world(plan, shortcut="signatures")
@@ -90,4 +90,4 @@ def tell(world):
 
 def test_a_plan_survives_json():
     plan = make_plan(7, 7)
-    assert msgspec.json.decode(msgspec.json.encode(plan), type=Plan) == plan
+    assert msgspec.json.decode(msgspec.json.encode(plan), type=WorldPlan) == plan

@@ -2,7 +2,7 @@
 
 import pytest
 
-from devnet.sim.growth import Costs, World
+from devnet.sim.growth import Costs, GrowthWorld
 
 COSTS = Costs(member_ms=8, follower_ms=4, bid_ms=1, buyer_ms=2, facts=25)
 RUN_MS = 400
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.networks
 
 @pytest.mark.full
 def test_committees_that_form_by_themselves_multiply_checked_work():
-    one, grown = (World(COSTS, RUN_MS, spares, workers=12, buyers=1) for spares in (0, 9))
+    one, grown = (GrowthWorld(COSTS, RUN_MS, spares, workers=12, buyers=1) for spares in (0, 9))
     one.run(30)
     grown.run(100)
     assert grown.run(40) > 2.4 * one.run(40) > 0

@@ -9,7 +9,7 @@ from crdt.facts import COMMON, Charged, EpochBegan, Move, Paid, Slashed
 from crdt.log import HEAD_KIND, Head
 from devnet.sim.epochs import Epochs
 from devnet.sim.memo import shortcuts
-from devnet.sim.plan import Plan
+from devnet.sim.plan import WorldPlan
 from devnet.sim.world import World
 from identity import envelope, schema
 from identity.certificate import Certificate
@@ -33,7 +33,7 @@ from protocols.messages import (
     Votes,
 )
 from protocols.pbft.view_change import ViewRow
-from protocols.step import Certified, Equivocation, Fault, Persist
+from protocols.step import Certified, Equivocation, PeerFault, Persist
 
 OTHER = bytes(range(32))
 
@@ -42,7 +42,7 @@ OTHER = bytes(range(32))
 def world():
     """Four honest members after a few quiet seconds; nothing is wrong."""
     with shortcuts() as memory:
-        made = World(Plan(seed=1, n=4, safety_ms=6_000, healed_ms=6_000), memory)
+        made = World(WorldPlan(seed=1, n=4, safety_ms=6_000, healed_ms=6_000), memory)
         for member in made.members:
             member.start()
         made.clients[0].start()
@@ -200,7 +200,7 @@ def test_c3_a_fee_without_a_nonce(world):
 
 
 def test_c5_an_honest_member_is_blamed(world):
-    world.judge.on_blamed(world.members[0], Fault(world.committee.members[1], "why"))
+    world.judge.on_blamed(world.members[0], PeerFault(world.committee.members[1], "why"))
     assert names(world) == {"C5 nobody honest is blamed"}
 
 

@@ -39,10 +39,10 @@ from devnet.sim.cli import app
 from devnet.sim.defects.patch import applied, find_function
 from devnet.sim.market.cheats.attacks import ATTACKS
 from devnet.sim.market.defects import DEFECTS, find_market_defects, find_violation
-from devnet.sim.market.leaders import LEADERS, Leader
-from devnet.sim.market.parties.party import Party, make_output
+from devnet.sim.market.leaders import LEADERS, HonestPrimary
+from devnet.sim.market.parties.party import MarketParty, make_output
 from devnet.sim.market.parties.rules import KEPT, draw_rules
-from devnet.sim.market.parties.workloads import Setting
+from devnet.sim.market.parties.workloads import RulesSetting
 from devnet.sim.market.purse import compute_gain, compute_verifying
 from devnet.sim.market.report import compute_share_max, get_counting
 from devnet.sim.market.trial import (
@@ -142,7 +142,7 @@ def list_facts(world, kind):
 def run_scenario(name):
     """Under the newest rules, and in a plain world unless the attack needs queues. Attacks that
     last until a deadline get a short one."""
-    setting = None if ATTACKS[name].needs_workload else Setting(is_plain=True)
+    setting = None if ATTACKS[name].needs_workload else RulesSetting(is_plain=True)
     plan = make_plan(OTHER_SEEDS.get(name, SCENARIO_SEED), name, setting=setting)
     if not plan.is_plain:
         errands = tuple(replace(x, run_ms=min(x.run_ms, 3_000)) for x in plan.errands[:10])
@@ -152,7 +152,7 @@ def run_scenario(name):
 
 def make_former(seed, attack=None, *, version=4, usual=False):
     """The plain world in which a seed once showed a mistake."""
-    return make_plan(seed, attack, usual=usual, setting=Setting(version, is_plain=True))
+    return make_plan(seed, attack, usual=usual, setting=RulesSetting(version, is_plain=True))
 
 
 def list_attacks():
@@ -305,9 +305,9 @@ def test_draws_are_set_aside_only_where_nothing_is_done_to_them(name):
     attack = ATTACKS[name]
     for _, kind in attack.cast:
         for hook in ("works", "find_outcome", "judge", "list_holders", "beats"):
-            assert getattr(kind, hook) is getattr(Party, hook)
-    leader = LEADERS.get(attack.leader or "", Leader)
-    assert leader.choose_digest is Leader.choose_digest
+            assert getattr(kind, hook) is getattr(MarketParty, hook)
+    leader = LEADERS.get(attack.leader or "", HonestPrimary)
+    assert leader.choose_digest is HonestPrimary.choose_digest
     world = run_scenario(name)[1]
     keys = {world.parties[cheat].key for cheat, _ in world.plan.cheats}
     inputs = world.referee.fold.inputs

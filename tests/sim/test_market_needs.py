@@ -6,14 +6,14 @@ from msgspec.structs import replace
 from crdt.facts import TaskEnded, TaskOpened
 from devnet.sim.defects.patch import applied, make
 from devnet.sim.market.parties.needs import add_needs
-from devnet.sim.market.parties.workloads import Setting
+from devnet.sim.market.parties.workloads import RulesSetting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from tests.sim.test_market import list_facts
 
 
 def run(seed):
-    plan = make_plan(seed, "refuser", setting=Setting(is_plain=True))
+    plan = make_plan(seed, "refuser", setting=RulesSetting(is_plain=True))
     return MarketWorld(add_needs(replace(plan, cheats=()))).run()
 
 

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from crdt.facts import InputRejected, Outvoted, Progressed, Slashed, TaskEnded
-from devnet.sim.market.parties.machine import Machine, Run
-from devnet.sim.market.parties.workloads import Setting
+from devnet.sim.market.parties.machine import SellerQueue, SimulatedRun
+from devnet.sim.market.parties.workloads import RulesSetting
 from devnet.sim.market.purse import compute_earnings, compute_gain, count_fees
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
@@ -20,9 +20,9 @@ def make_honest(seed, setting):
 
 
 def test_runs_wait_for_a_worker_and_cost_only_once_begun():
-    machine, begun = Machine(1), []
+    machine, begun = SellerQueue(1), []
     for name, give_up_ms in (("a", 9_000), ("b", 500), ("c", 1_500), ("d", 9_000), ("e", 9_000)):
-        run = Run(WORK, 1_000, give_up_ms, lambda name=name: begun.append(name))
+        run = SimulatedRun(WORK, 1_000, give_up_ms, lambda name=name: begun.append(name))
         machine.add((name, b"", 1), run, 0)
     machine.keep_only([(name, b"", 1) for name in "abcd"], 0)
     machine.advance(2_000)
@@ -37,7 +37,7 @@ def test_runs_wait_for_a_worker_and_cost_only_once_begun():
 
 
 def test_a_batch_waits_for_single_workers_and_everybody_gains():
-    plan = make_honest(1, Setting())
+    plan = make_honest(1, RulesSetting())
     errands = [replace(each, at_ms=0, run_ms=5_000, flaw=None) for each in plan.errands[:12]]
     errands[:2] = replace(errands[0], run_ms=90_000), replace(errands[1], flaw="rejected")
     traders = tuple(replace(each, workers=1) for each in plan.traders)
@@ -57,7 +57,7 @@ def test_a_batch_waits_for_single_workers_and_everybody_gains():
 
 
 def test_a_machine_that_disagrees_has_one_strike_and_keeps_its_bond():
-    plan = make_honest(1, Setting())
+    plan = make_honest(1, RulesSetting())
     odd = replace(plan.traders[0], drift_one_in=1, cost_max=1)
     world = MarketWorld(replace(plan, traders=(odd, *plan.traders[1:]))).run()
     assert world.referee.violations == []
@@ -68,7 +68,7 @@ def test_a_machine_that_disagrees_has_one_strike_and_keeps_its_bond():
 
 
 def test_tasks_are_under_way_when_a_world_switches():
-    plan = make_honest(1, Setting(4, switches=True))
+    plan = make_honest(1, RulesSetting(4, switches=True))
     errands = tuple(replace(each, at_ms=1_000 * i) for i, each in enumerate(plan.errands[:10]))
     world = MarketWorld(replace(plan, errands=errands, switch_ms=4_500)).run()
     assert (world.referee.violations, world.state.committee.semantics) == ([], SUPPORTED)

@@ -9,8 +9,8 @@ from devnet.sim.cli import app
 from devnet.sim.memo import shortcuts
 from devnet.sim.twins import (
     InvalidScenario,
-    Round,
-    Scenario,
+    TwinsRound,
+    TwinsScenario,
     TwinsWorld,
     dump_scenarios,
     load_scenarios,
@@ -46,7 +46,7 @@ def test_many_scenarios_commit_and_break_nothing():
 def test_a_twin_leads_two_sides_to_nothing():
     """Both processes of the leader's key propose; neither side has a quorum."""
     groups = (("0", "1"), ("0'", "2", "3"))
-    scenario = Scenario(seed=1, n=4, twins=(0,), rounds=(Round(0, groups),) * 2)
+    scenario = TwinsScenario(seed=1, n=4, twins=(0,), rounds=(TwinsRound(0, groups),) * 2)
     result = run_scenario(scenario)
     assert result.violations == ()
     assert result.commits > 0
@@ -54,7 +54,9 @@ def test_a_twin_leads_two_sides_to_nothing():
 
 def test_leaders_and_groups_are_the_scenarios():
     groups = (("0", "1"), ("2", "3"))
-    scenario = Scenario(seed=1, n=4, twins=(), rounds=(Round(2, groups), Round(1, ())))
+    scenario = TwinsScenario(
+        seed=1, n=4, twins=(), rounds=(TwinsRound(2, groups), TwinsRound(1, ()))
+    )
     with shortcuts() as memory:
         world = TwinsWorld(scenario, memory)
         committee, members = world.committee, world.members

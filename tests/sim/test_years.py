@@ -7,14 +7,14 @@ from typer.testing import CliRunner
 
 from devnet.sim.cli import app
 from devnet.sim.market.cheats.fees import ATTACKS, try_attack
-from devnet.sim.market.years import BUDGET, CREDITS, Village, live
+from devnet.sim.market.years import BUDGET, CREDITS, YearVillage, live
 
 POOR = 500
 """Free credits of each member: fees take them within two hundred tasks, if they stay away."""
 
 
 def test_credits_go_round_for_years():
-    village = Village(1, credits_each=POOR)
+    village = YearVillage(1, credits_each=POOR)
     years = list(live(village, years=4, tasks=100))
     for year in years:
         assert year.free + year.treasury + year.burned == 4 * POOR
@@ -25,7 +25,7 @@ def test_credits_go_round_for_years():
 
 
 def test_by_the_first_rules_they_run_out():
-    years = list(live(Village(1, 1, credits_each=POOR), years=3, tasks=100))
+    years = list(live(YearVillage(1, 1, credits_each=POOR), years=3, tasks=100))
     assert years[-1].settled == 0
     assert years[-1].treasury > 3 * POOR
 
@@ -50,7 +50,7 @@ def test_a_default_network_levels_off(failures_ppm):
     """Ten years of a thousand tasks, also where a third of all runs fails and burns deposits: a
     quarter of what can be spent lies burned, and what burned since the last share. From version 5
     on a failure burns nothing."""
-    village = Village(2, 4, failures_ppm=failures_ppm)
+    village = YearVillage(2, 4, failures_ppm=failures_ppm)
     for year in live(village, years=10, tasks=1_000):
         assert year.burned <= CREDITS * 11 // 10
         assert year.free + year.burned + year.treasury == 4 * CREDITS

@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from identity.keys import PrivateKey
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from protocols.genesis import Parameters
 from tests.system.collector import Collector
 from tests.system.network import ROOT, Network, RealNode, wait_until
@@ -54,14 +54,15 @@ def village(tmp_path_factory, words_service):
     )
     for number, node in enumerate(network.nodes):
         shutil.copy(ROOT / "tests" / "system" / "wild.py", node.home.path)
-        offered = [Capability(name="words", kind="http", target=words_service.url)]
+        offered = [CapabilityConfig(name="words", kind="http", target=words_service.url)]
         offered += [
-            Capability(name=name, kind="python", target=f"wild:{name}") for name in MISBEHAVING
+            CapabilityConfig(name=name, kind="python", target=f"wild:{name}")
+            for name in MISBEHAVING
         ]
         flaw = "crashes" if number == 1 else "reverse"
-        offered.append(Capability(name="flaky", kind="python", target=f"wild:{flaw}"))
+        offered.append(CapabilityConfig(name="flaky", kind="python", target=f"wild:{flaw}"))
         if number == 3:
-            offered.append(Capability(name="lonely", kind="python", target="wild:reverse"))
+            offered.append(CapabilityConfig(name="lonely", kind="python", target="wild:reverse"))
         price = {("agent", "price_base"): 5 if number == 1 else 20}
         network.configure(node, LIMITS | price, offered)
     try:
@@ -122,8 +123,8 @@ def run_counting(tmp_path_factory, environment):
         (node.home.path / "words.py").write_text(COUNTER)
         target = {"kind": "python", "target": "words:count"}
         offered = [
-            Capability(name="word-count", **target),
-            Capability(name="summary", verification="accepted", **target),
+            CapabilityConfig(name="word-count", **target),
+            CapabilityConfig(name="summary", verification="accepted", **target),
         ]
         network.configure(node, {}, offered)
     try:

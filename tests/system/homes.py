@@ -10,7 +10,7 @@ import trio
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from devnet.namespaces import Access, Internet
+from devnet.namespaces import Internet, InternetAccess
 from devnet.processes import stop_all
 from node.network.router.stun import ask_servers
 from node.problem import Problem
@@ -97,7 +97,7 @@ def open_homes(folder, **access):
     require(has_routers=True)
     if not shutil.which("turnserver"):
         pytest.skip("there is no coturn")
-    access["server"] = Access.OPEN
+    access["server"] = InternetAccess.OPEN
     names = list(access)
     with contextlib.ExitStack() as stack:
         internet = Internet(names, dict.fromkeys(names, LINE), access)

@@ -15,8 +15,8 @@ import msgspec
 import pytest
 
 from econode.client.address import Address
-from econode.client.caller import Caller
-from econode.client.transport import Blocking, finish
+from econode.client.caller import ApiCaller
+from econode.client.transport import BlockingTransport, finish
 from node.client.http import HttpClient
 from node.client.unanswered import Unanswered
 from node.problem import Problem
@@ -80,9 +80,9 @@ class _Handler(BaseHTTPRequestHandler):
 def ask_as_program(proxy: Proxy, node: RealNode, method, path, params, content) -> object:
     """The client of `import econode` repeats a request by itself."""
     address = Address(f"http://127.0.0.1:{proxy.server_port}", node.home.load_token())
-    caller = Caller(
+    caller = ApiCaller(
         lambda: address,
-        Blocking(verify=False),
+        BlockingTransport(verify=False),
         "main",
         patience_s=1 if path == "/v1/shutdown" else 60,
     )

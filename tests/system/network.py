@@ -31,7 +31,7 @@ from identity.keys import PrivateKey
 from node.client import client
 from node.client.client import NodeClient
 from node.client.http import not_running
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.home.config_file import render_config, render_table
 from node.home.folder import Home
 from node.ledger.rows import decode_list
@@ -293,7 +293,7 @@ class Network:
         self,
         node: RealNode,
         values: dict[tuple[str, str], object],
-        capabilities: Sequence[Capability] = (),
+        capabilities: Sequence[CapabilityConfig] = (),
     ) -> None:
         """Write the node's config.toml; it listens where the genesis says."""
         flat = {("agent", "price_per_run_second"): 0.0}  # so that sums do not depend on the machine

@@ -11,8 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import econode
 from devnet.manifest import choose_ports
-from devnet.scripted_model import Script, serving
-from node.home.config import Capability
+from devnet.scripted_model import ModelScript, serving
+from node.home.config import CapabilityConfig
 from node.models.routes import LIST as LIST_MODELS
 from tests.system.dask_cluster import Dask
 from tests.system.network import ROOT, wait_reached, wait_until
@@ -170,7 +170,7 @@ def serve_for_a_moment(desk, town):
 
 @before("econode serve --openai")
 def run_a_model(desk, _):
-    model = desk.stack.enter_context(serving(Script()))
+    model = desk.stack.enter_context(serving(ModelScript()))
     desk.stand_ins["http://127.0.0.1:8080/v1"] = model.url
 
 
@@ -286,7 +286,7 @@ def a_partner_sells_it(desk, town):
 @before("econode task plan --capability train")
 def partners_state_their_machines(desk, town):
     machine = {"memory_bytes": 8 * 10**9, "cores": 2, "gpus": 1, "labels": ["eu"]}
-    train = Capability(name="train", kind="command", target=("cat",))
+    train = CapabilityConfig(name="train", kind="command", target=("cat",))
     for node in town.nodes[1:]:
         assert node.stop() == 0
         town.configure(node, {("agent", key): value for key, value in machine.items()}, [train])

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from devnet.bench.jobs.batch import Item, describe_naps
+from devnet.bench.jobs.batch import SleepingInput, describe_naps
 from devnet.bench.jobs.lab import Lab
 from tests.waiting import wait_until
 
@@ -35,7 +35,7 @@ def list_facts(lab, kind):
 
 
 def buy(lab, seconds, count):
-    inputs = [Item(seconds).make_input(number) for number in range(count)]
+    inputs = [SleepingInput(seconds).make_input(number) for number in range(count)]
     with lab.connect("bob") as node:
         done = node.map("nap", inputs, checks="spot")
         assert [each.outcome == each.input for each in done] == [True] * count

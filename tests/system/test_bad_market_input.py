@@ -6,7 +6,7 @@ import json
 import pytest
 
 from node.extras.market import routes as market_routes
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.system.network import FREE, read_place, wait_until
 from tests.system.trading import do, list_awards, make_traders, open_auction, run, wait_known
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.full
 HUGE, BEYOND, UNKNOWN = str(FREE * 2), str(1 << 63), "ffff0000ffff"
 SELL = ("auction", "open", "vickrey", "--sell")
 VARIABLE = ("variable", "open", "speed", "--initial", "1", "--high", "5")
-WORDS = Capability(name="count", kind="command", target=["wc", "-c"])
+WORDS = CapabilityConfig(name="count", kind="command", target=["wc", "-c"])
 
 USAGE = [
     (*SELL, "--lot", "a:-1", "--cap", "10"),

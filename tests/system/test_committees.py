@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.problem import Problem
 from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.network import Network, RealNode, wait_until
@@ -15,7 +15,7 @@ BOND, FREE = 2_000, 50_000
 @pytest.fixture(scope="module")
 def network(tmp_path_factory):
     network = Network(tmp_path_factory.mktemp("committees"), 6, parameters=PATIENT)
-    count = Capability(name="count", kind="command", target=("wc", "-c"))
+    count = CapabilityConfig(name="count", kind="command", target=("wc", "-c"))
     for node in network.nodes:
         network.configure(node, {}, [count])
     try:

@@ -13,7 +13,7 @@ import pytest
 import econode
 from crdt import items
 from crdt.facts import cells as facts_cells
-from devnet.scripted_model import Script, serving
+from devnet.scripted_model import ModelScript, serving
 from econode.client.blobs import BATCH_BYTES_MAX
 from econode.machine.syncing import write_atomic
 from identity.keys import PrivateKey, compute_peer_id
@@ -21,7 +21,7 @@ from node.api.server import describe_api
 from node.extras.actors import routes as actor_routes
 from node.extras.market import routes as market_routes
 from node.feature import load_features
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.membership.invitations import routes as invitation_routes
 from node.problem import Problem
@@ -302,7 +302,7 @@ def call(w: Walk) -> None:
         lambda x: sum(len(c["agents"]) for c in x["capabilities"]) == 6,
     )
     w.ask(route, text, count_calls, at="word-count", by="call")
-    with serving(Script(models=("m",))) as server:
+    with serving(ModelScript(models=("m",))) as server:
         offer = {"url": server.url, "models": [{"name": "m", "id": "m"}]}
         asked = {"messages": [{"role": "user", "content": w.text(100_000)}]}
         for path, body in (
@@ -494,8 +494,10 @@ def walk(folder: Path, client, *, is_largest: bool) -> None:
     )
     (clock := folder / "clock").write_text("0")
     offered = [
-        Capability(name="word-count", kind="python", target="words:count"),
-        Capability(name="summary", kind="python", target="words:slow", verification="accepted"),
+        CapabilityConfig(name="word-count", kind="python", target="words:count"),
+        CapabilityConfig(
+            name="summary", kind="python", target="words:slow", verification="accepted"
+        ),
     ]
     for node in (*network.members, *network.outside):
         node.environment = {CLOCK_FILE_VARIABLE: str(clock)}

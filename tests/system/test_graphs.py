@@ -10,7 +10,7 @@ import econode
 from identity.errors import InvalidBytes
 from node.home.folder import read_genesis
 from protocols.extras.graphs import receipt as graph_receipt
-from protocols.extras.graphs.receipt import Receipt
+from protocols.extras.graphs.receipt import GraphReceipt
 from protocols.ledger.proofs.light import make_anchor
 from tests.system.network import econode as run_command
 from tests.system.network import wait_until
@@ -98,7 +98,7 @@ def check_receipt(node, folder, receipt, ended):
     for forge, reason in FORGERIES:
         content = json.loads(receipt)
         forge(content)
-        forged = msgspec.convert(content, Receipt, builtin_types=())
+        forged = msgspec.convert(content, GraphReceipt, builtin_types=())
         with pytest.raises(InvalidBytes, match=reason):
             graph_receipt.check_receipt(forged, anchor, anchor.time_ms)
 

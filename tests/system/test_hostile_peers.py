@@ -20,7 +20,7 @@ from devnet.bench.overload.misdeeds import make_garbage
 from identity import envelope, keys, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.swarm import DialError
 from node.pbft.driver import VIOLATION_BYTES
 from node.problem import Problem
@@ -115,7 +115,7 @@ def siege(village):
 @contextlib.asynccontextmanager
 async def connected(key: PrivateKey, node: RealNode):
     """A libp2p host of the attacker with a connection to the node."""
-    host = Host(key.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
+    host = Libp2pHost(key.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
     with trio.fail_after(ATTACK_S_MAX):
         async with trio.open_nursery() as nursery:
             await nursery.start(host.run)

@@ -4,13 +4,13 @@ second one while tasks run."""
 import msgspec
 import pytest
 
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.schemas.tasks import TaskRequest
 from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.network import BOND, FREE, Network, wait_until
 
 pytestmark = pytest.mark.timeout(300)
-CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
+CAPABILITY = CapabilityConfig(name="count", kind="command", target=["wc", "-c"])
 
 
 @pytest.fixture

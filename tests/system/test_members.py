@@ -10,12 +10,12 @@ import pytest
 from devnet.founding import write_home
 from devnet.manifest import choose_addresses
 from identity.keys import PrivateKey
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.system.conftest import PATIENT
 from tests.system.network import Network, RealNode, econode, wait_until
 
 JOINER = PrivateKey(bytes([140]) * 32)
-CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
+CAPABILITY = CapabilityConfig(name="count", kind="command", target=["wc", "-c"])
 MEMBERS = 4
 
 

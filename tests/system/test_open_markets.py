@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 import econode
-from node.home.config import Capability, Sell, Want
+from node.home.config import CapabilityConfig, Sell, WantConfig
 from node.home.config_file import render_table
 from tests.system.lossy import read
 from tests.system.network import Network, wait_until
@@ -17,7 +17,7 @@ VALUES = (90, 70, 50)
 
 
 def on_demand(name, **more):
-    return Capability(name=name, kind="command", target=("cat",), on_demand=True, **more)
+    return CapabilityConfig(name=name, kind="command", target=("cat",), on_demand=True, **more)
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +37,7 @@ def nodes(tmp_path_factory):
     ]
     for node, value in zip(others, VALUES, strict=True):
         network.configure(node, {("agent", "strategy"): "truthful"}, offered)
-        tables.append((node, "want", Want(lots=("gpu-*",), value=value, units_max=100)))
+        tables.append((node, "want", WantConfig(lots=("gpu-*",), value=value, units_max=100)))
     gate = f"until test -e {others[0].home.path.parent / 'gate'}; do sleep 0.2; done; cat"
     gated = replace(on_demand("gated", verification="accepted"), target=("sh", "-c", gate))
     tables.append((others[0], "capability", gated))

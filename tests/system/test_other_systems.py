@@ -74,10 +74,13 @@ def share_the_multicast_port():
 
     import trio
 
-    from node.network.nearby.group import Group
+    from node.network.nearby.group import MulticastGroup
 
     async def talk():
-        with Group([IPv4Interface("127.0.0.1/8")]) as one, Group([IPv4Interface("127.0.0.1/8")]):
+        with (
+            MulticastGroup([IPv4Interface("127.0.0.1/8")]) as one,
+            MulticastGroup([IPv4Interface("127.0.0.1/8")]),
+        ):
             await one.say(b"hello")
 
     trio.run(talk)

@@ -8,7 +8,7 @@ import threading
 import httpx
 import pytest
 
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.schemas.tasks import TASK_STATES, TaskRequest
 from protocols.ledger.task_terms import compute_escrow
 from tests.system.conftest import DURATION_MS, MISBEHAVING, PATIENT, count_offers
@@ -44,7 +44,7 @@ def hanging(tmp_path):
     """Four nodes with a run limit of one second. It holds for all that a node offers, so they offer
     only a capability that never ends."""
     network = Network(tmp_path, 4, parameters=PATIENT)
-    hangs = Capability(name="hangs", kind="python", target="wild:hangs")
+    hangs = CapabilityConfig(name="hangs", kind="python", target="wild:hangs")
     for node in network.nodes:
         shutil.copy(ROOT / "tests" / "system" / "wild.py", node.home.path)
         network.configure(node, {("limits", "wall_s"): 1.0}, [hangs])

@@ -10,10 +10,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from devnet.scripted_model import Script, serving
+from devnet.scripted_model import ModelScript, serving
 from devnet.word_count import WORD_COUNT
 from node.home.built_in import BUILT_IN
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.functions.native.seller import needs_landlock
 from tests.system.network import ROOT, wait_until
 from tests.system.page_steps import EXAMPLES, STEPS, lay_out, make_address
@@ -64,7 +64,7 @@ WITH_OWN_TEST = (
 """These need a network that `up` and `join` have made; see also test_guides.py, and
 `make image-test`."""
 DEVNET = ROOT / "docs" / "extras" / "devnet.md"
-MOOD = Capability(
+MOOD = CapabilityConfig(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
 )
 
@@ -148,7 +148,7 @@ def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
         return wait_until(lambda: re.search(until, log.read_text()), until)[0]
 
     with ExitStack() as stack:
-        desk, model = Desk(tmp_path, stack), stack.enter_context(serving(Script()))
+        desk, model = Desk(tmp_path, stack), stack.enter_context(serving(ModelScript()))
         line = start(f"{up} --share --listen {make_address()}", r"econode1-\S+\s").strip()
         own, desk.home = desk.home, tmp_path / "partner"
         join = join.replace("econode1-...", line)

@@ -8,7 +8,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.sites import replace_index
-from devnet.namespaces import Access, Internet
+from devnet.namespaces import Internet, InternetAccess
 from tests.system.homes import await_value, open_homes
 
 MANUAL = Path(__file__).parents[2] / "docs/reference/networking.md"
@@ -21,7 +21,7 @@ def read_cell(corner, row, column):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("ann", "bob"), list(product(Access, Access)))
+@pytest.mark.parametrize(("ann", "bob"), list(product(InternetAccess, InternetAccess)))
 def test_each_pairing_alone(tmp_path, ann, bob):
     with open_homes(tmp_path, ann=ann, bob=bob) as homes:
         outcome = homes.join("bob", "ann", homes.found_with("ann", "--stun"), "--stun")
@@ -31,7 +31,7 @@ def test_each_pairing_alone(tmp_path, ann, bob):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("ann", "bob"), list(combinations_with_replacement(Access, 2)))
+@pytest.mark.parametrize(("ann", "bob"), list(combinations_with_replacement(InternetAccess, 2)))
 def test_each_pairing_with_a_third_node(tmp_path, ann, bob):
     expected = read_cell("with a third node", ann, bob)
     assert expected == read_cell("with a third node", bob, ann)
@@ -49,7 +49,9 @@ def test_two_homes_without_an_open_port_connect_and_run_a_function(tmp_path, mon
     monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
     with (
         replace_index(tmp_path / "wheels"),
-        open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes,
+        open_homes(
+            tmp_path, ann=InternetAccess.KEEPS_PORTS, bob=InternetAccess.KEEPS_PORTS
+        ) as homes,
     ):
         line = homes.found_with("ann", "--stun", "--share")
         assert homes.join("bob", "ann", line, "--stun") == "reply"
@@ -61,7 +63,9 @@ def test_two_homes_without_an_open_port_connect_and_run_a_function(tmp_path, mon
 
 @pytest.mark.full
 def test_two_homes_meet_by_a_reply_and_again_after_restarts_and_a_move(tmp_path):
-    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.DOUBLE_NAT) as homes:
+    with open_homes(
+        tmp_path, ann=InternetAccess.KEEPS_PORTS, bob=InternetAccess.DOUBLE_NAT
+    ) as homes:
         line = homes.found_with("ann", "--stun")
         assert homes.join("bob", "ann", line) == "VPN or relay"
         assert homes.join("bob", "ann", line, "--stun") == "reply"
@@ -89,7 +93,9 @@ def test_two_homes_meet_by_a_reply_and_again_after_restarts_and_a_move(tmp_path)
 
 
 def test_partners_find_each_other_after_a_restart_while_the_founder_is_off(tmp_path):
-    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
+    with open_homes(
+        tmp_path, ann=InternetAccess.KEEPS_PORTS, bob=InternetAccess.KEEPS_PORTS
+    ) as homes:
         homes.join("ann", "server", homes.found_with("server"), "--offer", "file-stats")
         homes.join("bob", "server", homes.type("server", "invite")["line"])
         homes.wait_link("bob", "ann", "direct")
@@ -102,7 +108,9 @@ def test_partners_find_each_other_after_a_restart_while_the_founder_is_off(tmp_p
 
 @pytest.mark.full
 def test_a_hidden_partner_finds_a_running_founder_whose_outside_address_has_changed(tmp_path):
-    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.RANDOM_PORTS) as homes:
+    with open_homes(
+        tmp_path, ann=InternetAccess.KEEPS_PORTS, bob=InternetAccess.RANDOM_PORTS
+    ) as homes:
         homes.internet.forward("ann", 4710)
         line = homes.found_with("ann", "--address", f"{homes.internet.addresses['ann']}:4710")
         homes.join("server", "ann", line)
@@ -115,7 +123,7 @@ def test_a_hidden_partner_finds_a_running_founder_whose_outside_address_has_chan
 
 
 def test_a_relay_without_an_account_joins_homes_with_random_ports(tmp_path):
-    access = dict.fromkeys(("ann", "bob", "cy"), Access.RANDOM_PORTS)
+    access = dict.fromkeys(("ann", "bob", "cy"), InternetAccess.RANDOM_PORTS)
     with open_homes(tmp_path, **access) as homes:
         homes.found_with("ann", "--stun")
         findings = str(homes.type("ann", "doctor"))
@@ -136,7 +144,9 @@ def test_a_relay_without_an_account_joins_homes_with_random_ports(tmp_path):
 
 @pytest.mark.full
 def test_a_partner_without_a_link_is_online_until_it_stops(tmp_path):
-    with open_homes(tmp_path, ann=Access.RANDOM_PORTS, bob=Access.RANDOM_PORTS) as homes:
+    with open_homes(
+        tmp_path, ann=InternetAccess.RANDOM_PORTS, bob=InternetAccess.RANDOM_PORTS
+    ) as homes:
         homes.join("ann", "server", homes.found_with("server"))
         homes.join("bob", "server", homes.type("server", "invite")["line"])
         await_value(lambda: homes.see("bob", "ann").get("online"))
@@ -149,7 +159,9 @@ def test_a_partner_without_a_link_is_online_until_it_stops(tmp_path):
 def test_a_friend_reaches_a_second_machine_in_the_founders_home(tmp_path, monkeypatch):
     enter = Internet.enter
     monkeypatch.setattr(Internet, "enter", lambda self, x: enter(self, x.replace("desk", "ann")))
-    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
+    with open_homes(
+        tmp_path, ann=InternetAccess.KEEPS_PORTS, bob=InternetAccess.KEEPS_PORTS
+    ) as homes:
         homes.join("bob", "ann", homes.found_with("ann", "--stun"), "--stun")
         homes.join("desk", "ann", homes.type("ann", "invite")["line"], "--offer", "file-stats")
         await_value(lambda: homes.see("bob", "desk").get("link"))

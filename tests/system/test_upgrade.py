@@ -5,7 +5,7 @@ import pytest
 
 from identity import cbor, envelope
 from identity.envelope import Context
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.problem import Problem
 from node.schemas.tasks import TaskRequest
 from node.schemas.upgrades import UpgradeMember
@@ -15,7 +15,7 @@ from tests.system.network import Network, RealNode, econode, wait_until
 from tests.system.newer import NEXT, RELEASE, make_newer
 
 pytestmark = pytest.mark.timeout(300)
-CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
+CAPABILITY = CapabilityConfig(name="count", kind="command", target=["wc", "-c"])
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from devnet.bench.jobs.batch import NAMES, Item, map_items, sell_naps
+from devnet.bench.jobs.batch import NAMES, SleepingInput, map_items, sell_naps
 from devnet.bench.jobs.lab import LOOPBACK, Lab
 from devnet.processes import stop_all
 from protocols.ledger.semantics import SUPPORTED
@@ -45,8 +45,8 @@ def lab(tmp_path, commit):
     ],
 )
 def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab, commit):
-    batch = [Item(5)] * 9
-    before = map_items(lab, "before", [Item(1)] * 6, None, OLD_ASK)
+    batch = [SleepingInput(5)] * 9
+    before = map_items(lab, "before", [SleepingInput(1)] * 6, None, OLD_ASK)
     print(before)
     assert (before.faults, lab.type("buyer", "upgrade", "status")["semantics"]) == (
         (),
@@ -66,6 +66,8 @@ def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab, commit):
         assert count("working", "verifying")
         print(during.result())
         assert during.result().faults == ()
-    assert map_items(lab, "after", [Item(1), Item(None)], None, OLD_ASK).faults == ()
+    assert (
+        map_items(lab, "after", [SleepingInput(1), SleepingInput(None)], None, OLD_ASK).faults == ()
+    )
     assert stop_all([*lab.sellers.values()]) == stop_all([*lab.nodes.values()]) == []
     assert all(lab.type(name, "ledger", "verify")["valid"] for name in NAMES)

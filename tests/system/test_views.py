@@ -15,7 +15,7 @@ from crdt import log
 from identity import schema
 from identity.certificate import Certificate
 from identity.keys import parse_peer_id
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.routes import core as core_routes
 from tests.system.conftest import PATIENT
 from tests.system.network import ROOT, Network, make_environment, wait_until
@@ -30,7 +30,7 @@ def market(tmp_path_factory):
     """Four nodes that count bytes, at different prices; a snapshot after every second end."""
     parameters = msgspec.structs.replace(PATIENT, snapshot_settlements=2, snapshot_ms_min=1)
     network = Network(tmp_path_factory.mktemp("market"), NODES, parameters=parameters)
-    count = Capability(name="count", kind="command", target=["wc", "-c"])
+    count = CapabilityConfig(name="count", kind="command", target=["wc", "-c"])
     for node, price in zip(network.nodes, PRICES, strict=True):
         network.configure(node, {("agent", "price_base"): price}, [count])
     try:

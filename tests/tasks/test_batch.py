@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import NoAnswer, Refused
 from econode.tasks.feeder import Feeder
 from node.tasks.commands.wait import TaskProgressWatcher
@@ -98,7 +98,7 @@ def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_p
 def test_tasks_are_hurried_as_they_open_and_a_refusal_loses_none(
     running, submit, tmp_path, monkeypatch
 ):
-    real, call = Feeder._open_tasks, Caller.ask_json
+    real, call = Feeder._open_tasks, ApiCaller.ask_json
 
     def refuse(caller, method, path, *given, **named):
         if path != "/v1/hurry":
@@ -107,7 +107,7 @@ def test_tasks_are_hurried_as_they_open_and_a_refusal_loses_none(
         raise Refused(409, "rules-too-old", "it needs an upgrade", "", "")
 
     monkeypatch.setattr(Feeder, "_open_tasks", lambda x, all_, *y: real(x, all_[:1], *y))
-    monkeypatch.setattr(Caller, "ask_json", refuse)
+    monkeypatch.setattr(ApiCaller, "ask_json", refuse)
     done = running.run(*submit, "--hurry")
     assert (done.code, done.err.count("no second copy"), done.out.count("hurrying 1")) == (0, 1, 3)
     assert len(read_results(tmp_path)) == 3

@@ -6,7 +6,7 @@ import pytest
 
 import econode
 from econode.formats.failure_codes import is_task_ended_refusal
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from protocols.ledger.semantics import SUPPORTED
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_reached, wait_until
@@ -25,12 +25,12 @@ def run_market(folder, semantics):
     network = Network(folder, 4, semantics=semantics)
     for node, price in zip(network.nodes[1:], (10, 12, 40), strict=True):
         (node.home.path / "picky.py").write_text(PICKY)
-        offered = [Capability(name="echo", price_base=price, **ECHO)]
-        offered.append(Capability(name="even", **ECHO))
+        offered = [CapabilityConfig(name="echo", price_base=price, **ECHO)]
+        offered.append(CapabilityConfig(name="even", **ECHO))
         if price == 10:
-            offered.append(Capability(name="alone", verification="accepted", **ECHO))
+            offered.append(CapabilityConfig(name="alone", verification="accepted", **ECHO))
             offered.append(
-                Capability(name="dear", verification="accepted", price_base=10**6, **ECHO)
+                CapabilityConfig(name="dear", verification="accepted", price_base=10**6, **ECHO)
             )
         network.configure(node, {("limits", "output_bytes_max"): 16 << 20}, offered)
     try:

@@ -7,7 +7,7 @@ import pytest
 from node.agents.offers import routes as offer_routes
 from node.agents.offers.schemas import ReofferRequest
 from node.agents.work.health import FAILURES_MAX
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.schemas.tasks import TaskRequest
 from protocols.genesis import Parameters
 from tests.agents.offers.test_serve_on_nodes import Serving
@@ -29,7 +29,9 @@ QUICK = Parameters(work_phase_ms=4_000)
 
 def offer(price):
     target = (sys.executable, "{folder}/total.py", "{folder}")
-    return Capability(name="total", kind="command", target=target, price_base=price, sample="s")
+    return CapabilityConfig(
+        name="total", kind="command", target=target, price_base=price, sample="s"
+    )
 
 
 @pytest.fixture

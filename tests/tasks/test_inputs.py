@@ -70,7 +70,7 @@ def test_who_stops_waiting_keeps_the_ids(running, folder, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("econode.tasks.follower.Follower.next", interrupt)
+    monkeypatch.setattr("econode.tasks.follower.TaskFollower.next", interrupt)
     verb = ("task", "submit", "--capability", "upper", "--dir", folder, "--wait")
     done = running.run(*verb)
     assert done.code == 130

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 import econode
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.schemas.task_options import TaskOptions
 from node.schemas.tasks import TaskRequest
 from protocols.genesis import Parameters
@@ -40,16 +40,18 @@ def guild(tmp_path_factory):
             shutil.copy(ROOT / "tests" / "system" / "slow_work.py", node.home.path)
             seconds = "25" if number == 1 else "0.5"
             work = (sys.executable, "{folder}/slow_work.py", seconds)
-            poem = Capability(
+            poem = CapabilityConfig(
                 name="poem",
                 kind="http",
                 target=service.url,
                 verification="judged",
                 judge=service.url + "judge",
             )
-            slow = Capability(name="slow", kind="command", target=work, verification="accepted")
+            slow = CapabilityConfig(
+                name="slow", kind="command", target=work, verification="accepted"
+            )
             says = ("long", "short") if number == 1 else ("short", "long")
-            size = Capability(
+            size = CapabilityConfig(
                 name="size",
                 kind="command",
                 target=(sys.executable, "-c", SIZE.format(*says)),

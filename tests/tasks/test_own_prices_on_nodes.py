@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 import econode
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.system.lossy import read_facts
 from tests.system.network import Network, wait_until
 
@@ -40,8 +40,8 @@ def network(tmp_path_factory):
     (seller.home.path / "mine.py").write_text(STRATEGIES)
     cat = {"kind": "command", "target": ("cat",), "verification": "accepted"}
     entries = [
-        Capability(name="inherits", price_base=7, **cat),
-        Capability(name="names", strategy="mine:by_size", **cat),
+        CapabilityConfig(name="inherits", price_base=7, **cat),
+        CapabilityConfig(name="names", strategy="mine:by_size", **cat),
     ]
     for node in network.nodes:
         network.configure(node, {})

@@ -10,9 +10,9 @@ import trio
 import econode
 from econode.formats.pack_format import encode_items
 from identity.errors import InvalidBytes
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.home.folder import read_genesis
-from protocols.extras.graphs.receipt import Receipt, check_receipt
+from protocols.extras.graphs.receipt import GraphReceipt, check_receipt
 from protocols.ledger.proofs.light import make_anchor
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_until
@@ -41,8 +41,8 @@ def market(tmp_path_factory):
     network = Network(tmp_path_factory.mktemp("packs"), 4)
     for node in network.nodes[1:]:
         (node.home.path / "packed.py").write_text(WORK)
-        offered = [Capability(name="twice", **TWICE)]
-        offered.append(Capability(name="unchecked", verification="accepted", **TWICE))
+        offered = [CapabilityConfig(name="twice", **TWICE)]
+        offered.append(CapabilityConfig(name="unchecked", verification="accepted", **TWICE))
         network.configure(node, {}, offered)
     try:
         network.start()
@@ -373,7 +373,7 @@ def test_a_graph_packs_and_pays_each_item_once_over_a_kill(market, buyer, tmp_pa
 
 def check_graph_receipt(market, content):
     anchor = make_anchor(read_genesis(market.nodes[0].home.genesis_path))
-    return check_receipt(msgspec.convert(content, Receipt), anchor, anchor.time_ms)
+    return check_receipt(msgspec.convert(content, GraphReceipt), anchor, anchor.time_ms)
 
 
 @pytest.mark.full

@@ -15,9 +15,9 @@ from protocols.ledger.named_rules import get_rules
 from protocols.ledger.semantics import SUPPORTED
 from protocols.ledger.task_terms import check_terms
 from protocols.tasks.quotes import (
+    QuotedSeller,
     RequestedTerms,
-    Seller,
-    Supply,
+    SellerSupply,
     TooExpensive,
     check_ceiling,
     make_affordable_quote,
@@ -39,8 +39,8 @@ def make_state(semantics=SUPPORTED, agreeing=2, free=10_000):
 
 def sell(*asks, outsiders=()):
     """None is a member whose price list is missing."""
-    members = [Seller(b"", True, ask and Cost(ask, per_mib=1, per_second=1)) for ask in asks]
-    return Supply([*members, *(Seller(b"", False, Cost(ask)) for ask in outsiders)])
+    members = [QuotedSeller(b"", True, ask and Cost(ask, per_mib=1, per_second=1)) for ask in asks]
+    return SellerSupply([*members, *(QuotedSeller(b"", False, Cost(ask)) for ask in outsiders)])
 
 
 def quote(supply, state=None, size=100, budget=None, duration_ms=None, **terms):
@@ -62,7 +62,9 @@ def test_the_budget_follows_the_second_lowest_ask(asks, budget):
     [((), 3, 30), ((), 30, 100), ((), 300, 600), ((), 700, 1_000), ((10,), 300, 600)],
 )
 def test_the_budget_leaves_room_for_a_moving_price_within_the_ceiling(posted, ask, budget):
-    supply = Supply([*sell(*posted).sellers, Seller(b"", True, Cost(ask), is_moving=True)])
+    supply = SellerSupply(
+        [*sell(*posted).sellers, QuotedSeller(b"", True, Cost(ask), is_moving=True)]
+    )
     state, wanted = make_state(), RequestedTerms(100, TaskTerms())
     state.committee.n = 4
     chosen = make_affordable_quote(state, b"buyer", supply, wanted)
@@ -91,7 +93,7 @@ def test_the_deadline_leaves_room_for_a_named_lease():
 
 def test_recent_awards_and_old_cards_stand_in_for_missing_prices():
     assert quote(replace(sell(None), recent=(300, 400, 9_000))).budget == 400
-    old = Supply([Seller(b"", True, None, hint=10)])
+    old = SellerSupply([QuotedSeller(b"", True, None, hint=10)])
     assert quote(old, size=500 * 1_024).budget == 510
     assert quote(replace(sell(10, 10), recent=(9_000,))).budget == 15
 

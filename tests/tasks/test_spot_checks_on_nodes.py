@@ -5,7 +5,7 @@ import pytest
 import econode
 from econode.formats.pack_format import decode_results, encode_items
 from identity.keys import PrivateKey
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.system.conftest import count_offers
 from tests.system.holder import Holder
 from tests.system.lossy import read_facts
@@ -23,7 +23,7 @@ ITEMS = [b"%d" % number for number in range(640)]
 
 
 def offer(name, price):
-    return Capability(name=name, kind="python", target="spotted:twice", price_base=price)
+    return CapabilityConfig(name=name, kind="python", target="spotted:twice", price_base=price)
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ import pytest
 import econode
 from devnet.founding import write_home
 from identity.keys import PrivateKey
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.home.config_file import render_table
 from node.schemas.tasks import TaskRequest
 from tests.system.network import Network, RealNode, wait_until
@@ -29,7 +29,9 @@ def narrate(text: str) -> str:
     print("for\\u00e7a" * 5000, file=sys.stderr)
     return "fine"
 """
-NARRATE = Capability(name="narrate", kind="python", target="own:narrate", verification="accepted")
+NARRATE = CapabilityConfig(
+    name="narrate", kind="python", target="own:narrate", verification="accepted"
+)
 
 
 @pytest.fixture(scope="module")

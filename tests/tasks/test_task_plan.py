@@ -4,14 +4,14 @@ import msgspec
 
 from crdt.facts import BiddingOpened, TaskOpened, VerifiersDrawn
 from crdt.facts.votes import VoteTerms
-from protocols.tasks.task_plan import Demand, plan_tasks
+from protocols.tasks.task_plan import TaskDemand, plan_tasks
 from tests.ledger.rules.voting import FORM
 from tests.ledger.rules.world import CAPABILITY, World
 
 
 def make_demand(**changes):
     plain = {"capability": CAPABILITY, "count": 1, "budget": 1_000, "duration_ms": 600_000}
-    return Demand(**(plain | changes))
+    return TaskDemand(**(plain | changes))
 
 
 def start(**parameters):

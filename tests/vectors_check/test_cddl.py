@@ -48,7 +48,7 @@ OUTSIDE_THE_SCHEMA = {
     "JSON of models' servers": ("protocols.calls.metering.", "protocols.calls.message_lines."),
     "MessagePack, which is never signed": ("protocols.exec.",),
     "kept by one node, never sent": (
-        "protocols.calls.accounts.Account",
+        "protocols.calls.accounts.CallAccount",
         "crdt.auctions.AuctionRow",
         "crdt.heads.Voters",
         "crdt.tasks.TaskRow",

@@ -22,7 +22,7 @@ import econode
 from devnet.bench.actors import others, programs
 from devnet.bench.limits import measure_syncs
 from devnet.bench.network.links import measure_links
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import open_village, read_cpu_ms, wait_connected
 from econode.actor import ActorRef
 from node.client.client import NodeClient
@@ -48,7 +48,7 @@ def measure_actors(
     ray: Path | None,
     directory: Path | None,
     progress: Callable[[str], None],
-) -> Report:
+) -> BenchReport:
     """Run the benchmark; `ray` is a Python that has Ray. Raises Problem if a node or a call
     fails."""
     settings = {"seconds": seconds, "many": MANY, "sleeping": sleeping}
@@ -57,7 +57,7 @@ def measure_actors(
         progress(f"Ray is skipped: {obstacle}")
         ray = None
     told = f"skipped: {obstacle}" if obstacle else "measured"
-    recorder = Recorder("actors", {**settings, "ray": told})
+    recorder = FigureRecorder("actors", {**settings, "ray": told})
     limits_us: dict[str, list[float]] = defaultdict(list)
     found: dict[str, list[list[float]]] = defaultdict(list)
     progress(f"starting {NODES} nodes")
@@ -163,7 +163,7 @@ def _measure_others(
 
 
 def _add_sleepers(
-    recorder: Recorder, caller: ActorRef, count: int, client: NodeClient, home: Home
+    recorder: FigureRecorder, caller: ActorRef, count: int, client: NodeClient, home: Home
 ) -> None:
     memory = client.status().rss_bytes
     disk = _measure_file(home)

@@ -7,7 +7,7 @@ import hashlib
 import random
 from dataclasses import dataclass, field
 
-from protocols.auction.combinatorial.bids import Direction, Offer, Problem, make_problem
+from protocols.auction.combinatorial.bids import Direction, WinnerProblem, XorBid, make_problem
 from protocols.genesis import PPM
 
 PRICE_SCALE = 1_000
@@ -58,7 +58,7 @@ class Instance:
             for bundles in self.bidders
         )
 
-    def make_problem(self, direction: Direction = "forward") -> Problem:
+    def make_problem(self, direction: Direction = "forward") -> WinnerProblem:
         """Convert to the solver's problem, with a random reputation weight for each bidder.
 
         In a reverse auction (one that buys), the price limit of each good is twice a good's average
@@ -66,7 +66,7 @@ class Instance:
         """
         rng = random.Random(f"weights {self.family} {self.seed}")
         offers = [
-            Offer(
+            XorBid(
                 hashlib.sha256(f"bidder {index}".encode()).digest(),
                 rng.randrange(WEIGHT_PPM_MIN, PPM + 1),
                 tuple(bundles),

@@ -18,7 +18,7 @@ from typing import Any
 from devnet.bench.actors.calls import ISOLATED, find_ray_obstacle
 from devnet.bench.compare import TREE, unpack
 from devnet.bench.jobs.lab import Lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.processes import NodeProcess
 from node.machine.memory import read_rss_bytes
 from node.problem import Problem
@@ -51,7 +51,7 @@ def measure_hiring(
     ray: Path | None,
     commit: str | None,
     progress: Callable[[str], None],
-) -> Report:
+) -> BenchReport:
     """Measure all systems in turns. `ray` is a Python that has Ray, and `commit` an earlier
     release, which runs only the plain row. Raises Problem."""
     others = {"ray": [*ISOLATED, str(ray)], "a2a": [sys.executable]}
@@ -60,7 +60,7 @@ def measure_hiring(
         "a2a": "" if find_spec("a2a") else "the extra `a2a` is not installed",
     }
     told = {name: f"skipped: {why}" if why else "measured" for name, why in obstacles.items()}
-    recorder = Recorder("hiring", {"seconds": seconds, _EARLIER: commit or "none", **told})
+    recorder = FigureRecorder("hiring", {"seconds": seconds, _EARLIER: commit or "none", **told})
     sides: dict[str, Callable[[], dict[str, float]]] = {
         f"{name} ": partial(_read_figures, [*python, "-P", _OTHERS, name, str(seconds)])
         for name, python in others.items()

@@ -13,7 +13,7 @@ from pathlib import Path
 import econode
 from crdt.tasks import REJECTED
 from devnet.bench.jobs.lab import POLL_S, Lab, open_lab
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from econode.node import Node
 from econode.work import Done
 
@@ -47,7 +47,7 @@ Progress = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Item:
+class SleepingInput:
     """An input whose run sleeps for `seconds` and then returns the input.
 
     If `seconds` is None, the input is bad and the command rejects it.
@@ -61,14 +61,14 @@ class Item:
         return head.encode() + random.Random(number).randbytes(self.padding_bytes)
 
 
-def run_batch(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_batch(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario `batch` on a new network. Raises Problem if the network does not start."""
     progress("founding a network of four")
     with open_lab(NAMES, directory) as lab:
         yield from map_batches(lab, full, progress)
 
 
-def map_batches(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+def map_batches(lab: Lab, full: bool, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario `batch` on a running network in which nothing is sold yet."""
     sell_naps(lab)
     for name, items in _make_parts(full).items():
@@ -76,12 +76,12 @@ def map_batches(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
         yield map_items(lab, name, items, TIME_RATIO_MAX if full else None)
 
 
-def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Kill the seller of a long task halfway: another seller must have the task within 30 s.
 
     The reported time is that until the takeover. Raises Problem if the network does not start.
     """
-    item = Item(600 if full else 2)
+    item = SleepingInput(600 if full else 2)
     progress("founding a network of four")
     with open_lab(NAMES, directory) as lab:
         sell_naps(lab)
@@ -105,7 +105,7 @@ def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iter
             cost = free - read_free(lab, node)
         if taken_s > TAKEOVER_S_MAX:
             faults.append(f"another agent had the task after {taken_s:.0f} s only")
-        yield Part(
+        yield ScenarioPart(
             job="takeover",
             name="kill",
             tasks=1,
@@ -129,14 +129,14 @@ def describe_naps(lab: Lab) -> tuple[str, ...]:
     sample = lab.folder / "sample"
     program.write_text(NAP)
     program.chmod(0o755)
-    sample.write_bytes(Item(0).make_input(0))
+    sample.write_bytes(SleepingInput(0).make_input(0))
     offer = ("--command", str(program), "--name", "nap", "--verification", "exact")
     return (*offer, "--sample", str(sample))
 
 
 def map_items(
-    lab: Lab, name: str, items: Sequence[Item], ratio_max: float | None, ask: int = ASK
-) -> Part:
+    lab: Lab, name: str, items: Sequence[SleepingInput], ratio_max: float | None, ask: int = ASK
+) -> ScenarioPart:
     """Run the items through `map` with default settings, and check each outcome.
 
     `ask` is the sellers' price for a small input.
@@ -167,7 +167,7 @@ def map_items(
         faults.append(f"{burned} credits burned")
     if ratio_max is not None and seconds > ratio_max * least_s:
         faults.append(f"it took {seconds:.0f} s, more than {ratio_max} times {least_s:.0f} s")
-    return Part(
+    return ScenarioPart(
         job="batch",
         name=name,
         tasks=len(items),
@@ -182,25 +182,29 @@ def map_items(
     )
 
 
-def _make_parts(full: bool) -> dict[str, list[Item]]:
+def _make_parts(full: bool) -> dict[str, list[SleepingInput]]:
     rng = random.Random(0)
     count, longest_s = (200, 20.0) if full else (20, 2.0)
-    mixed = [Item(round(0.1 * (10 * longest_s) ** rng.random() ** 2, 2)) for _ in range(count)]
-    large = [Item(5 if full else 1, 10_000_000)] * (20 if full else 3)
+    mixed = [
+        SleepingInput(round(0.1 * (10 * longest_s) ** rng.random() ** 2, 2)) for _ in range(count)
+    ]
+    large = [SleepingInput(5 if full else 1, 10_000_000)] * (20 if full else 3)
     return {
-        "even": [Item(5)] * 24 if full else [Item(2)] * 6,
+        "even": [SleepingInput(5)] * 24 if full else [SleepingInput(2)] * 6,
         "mixed": _spoil(mixed),
-        "long": [Item(600 if full else 16)],
+        "long": [SleepingInput(600 if full else 16)],
         "large": _spoil(large),
     }
 
 
-def _spoil(items: Sequence[Item]) -> list[Item]:
+def _spoil(items: Sequence[SleepingInput]) -> list[SleepingInput]:
     """Replace every tenth item with a bad input."""
-    return [Item(None, it.padding_bytes) if at % 10 == 1 else it for at, it in enumerate(items)]
+    return [
+        SleepingInput(None, it.padding_bytes) if at % 10 == 1 else it for at, it in enumerate(items)
+    ]
 
 
-def _find_fault(item: Item, done: Done, ask: int) -> str | None:
+def _find_fault(item: SleepingInput, done: Done, ask: int) -> str | None:
     outcome = done.outcome
     if isinstance(outcome, econode.TaskFailed):
         is_told = f"{REJECTED}exit {BAD_EXIT}" in str(outcome) and "has no duration" in str(outcome)

@@ -15,11 +15,11 @@ from typing import Any
 
 from devnet.bench.jobs.batch import NAMES, SELLERS, Progress
 from devnet.bench.jobs.lab import Lab, open_lab
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from devnet.bench.models.calls import await_totals, sum_tabs
 from devnet.bench.models.model_servers import (
     MODEL,
-    Endpoint,
+    ServerEndpoint,
     choose_model_command,
     open_model,
     sell_model,
@@ -36,7 +36,7 @@ _WEATHER = "It is 21 degrees and sunny."
 _SIMILARITY_MIN = 0.999
 
 
-def run_chat(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_chat(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario; unless `full`, a scripted server stands in for the model.
 
     Raises Problem if a package, llama.cpp or its model is missing, or the network does not start.
@@ -65,10 +65,10 @@ def _run(
     lab: Lab,
     name: str,
     calls: int,
-    use: Callable[[Endpoint, Any], tuple[Any, list[str]]],
-    direct: Endpoint,
-    sold: Endpoint,
-) -> Part:
+    use: Callable[[ServerEndpoint, Any], tuple[Any, list[str]]],
+    direct: ServerEndpoint,
+    sold: ServerEndpoint,
+) -> ScenarioPart:
     """Run `use` on the model server directly, and then through the network, and compare.
 
     For the second run, `use` is given the direct result as the expected one.
@@ -97,7 +97,7 @@ def _run(
         faults.append(f"expected {calls} paid calls, got {count}")
     if burned := lab.count_burned():
         faults.append(f"{burned} credits burned")
-    return Part(
+    return ScenarioPart(
         job="chat",
         name=name,
         tasks=calls,
@@ -110,11 +110,11 @@ def _run(
     )
 
 
-def _connect(endpoint: Endpoint) -> Any:
+def _connect(endpoint: ServerEndpoint) -> Any:
     return importlib.import_module("openai").OpenAI(base_url=endpoint.url, api_key=endpoint.key)
 
 
-def _stream(endpoint: Endpoint, expected: list[str] | None) -> tuple[list[str], list[str]]:
+def _stream(endpoint: ServerEndpoint, expected: list[str] | None) -> tuple[list[str], list[str]]:
     texts = []
     faults = []
     with _connect(endpoint) as client:
@@ -140,7 +140,7 @@ def _stream(endpoint: Endpoint, expected: list[str] | None) -> tuple[list[str], 
     return texts, faults
 
 
-def _embed(endpoint: Endpoint, expected: list[list[float]] | None) -> tuple[Any, list[str]]:
+def _embed(endpoint: ServerEndpoint, expected: list[list[float]] | None) -> tuple[Any, list[str]]:
     with _connect(endpoint) as client:
         found = [x.embedding for x in client.embeddings.create(model=MODEL, input=_QUESTIONS).data]
     wanted = expected or found
@@ -154,7 +154,7 @@ def _is_parallel(one: list[float], other: list[float]) -> bool:
 
 
 def _run_agent(
-    endpoint: Endpoint, _: None, *, by_responses: bool = False
+    endpoint: ServerEndpoint, _: None, *, by_responses: bool = False
 ) -> tuple[None, list[str]]:
     """Run a LangGraph agent that must call a tool. The conversation begins with two examples,
     without which a small model calls none."""

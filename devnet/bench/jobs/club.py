@@ -16,11 +16,11 @@ from pathlib import Path
 
 from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
-from devnet.bench.jobs.owners import Owners
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.owners import BenchOwners
+from devnet.bench.jobs.result import ScenarioPart
 from devnet.bench.jobs.sites import Loopback, open_routers
 from node.home.folder import Home
-from protocols.membership.attendance import SILENT_MS, STEADY_MS
+from protocols.membership.uptime import SILENT_MS, STEADY_MS
 
 ANN, BOB, CY, DI, EVE = NAMES = "ann", "bob", "cy", "di", "eve"
 REACHABLE = ANN, CY
@@ -33,7 +33,7 @@ GIFT = 100_000
 _MARGIN_S = 60
 
 
-def run_club(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_club(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario's steps, and yield the outcome of each.
 
     With `full`, each owner is behind a NAT router, and buys from every other. Raises Problem if
@@ -53,13 +53,13 @@ def run_club(full: bool, directory: Path | None, progress: Progress) -> Iterator
     with tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as name:
         folder = Path(name)
         opened = open_routers(NAMES, REACHABLE, folder) if full else nullcontext(Loopback(NAMES))
-        with opened as site, closing((owners := Owners(folder, NAMES, site)).lab):
+        with opened as site, closing((owners := BenchOwners(folder, NAMES, site)).lab):
             for title, step in steps.items():
                 progress(f"club, {title}")
                 yield _run_step(owners, title, step, is_ring=not full)
 
 
-def _ask_for_seat(owners: Owners) -> list[str]:
+def _ask_for_seat(owners: BenchOwners) -> list[str]:
     """Ann runs `up`, and Bob joins. He asks for a seat, and goes offline for a while.
 
     He must remain a candidate, without a seat: a committee of two would stop whenever he is
@@ -79,7 +79,7 @@ def _ask_for_seat(owners: Owners) -> list[str]:
     return ["Bob was seated alone"]
 
 
-def _lose_disk(owners: Owners) -> list[str]:
+def _lose_disk(owners: BenchOwners) -> list[str]:
     """Ann backs up, pays Bob, loses her disk, and restores the backup. Bob must keep the gift."""
     lab = owners.lab
     backup = str(lab.folder / "ann.backup")
@@ -99,7 +99,7 @@ def _lose_disk(owners: Owners) -> list[str]:
     return ["Ann's payment to Bob is lost"]
 
 
-def _move(owners: Owners) -> list[str]:
+def _move(owners: BenchOwners) -> list[str]:
     """Ann's address changes. Her node dials Bob's; where it cannot, she sends him an invitation."""
     lab = owners.lab
     lab.stop(ANN)
@@ -112,7 +112,7 @@ def _move(owners: Owners) -> list[str]:
     return []
 
 
-def _work_without_founder(owners: Owners) -> list[str]:
+def _work_without_founder(owners: BenchOwners) -> list[str]:
     """Cy joins and volunteers, and Bob buys from her once. Then Ann, still the only member,
     switches her machine off. Bob begins a new job on Cy's machine, and finishes it."""
     lab = owners.lab
@@ -129,7 +129,7 @@ def _work_without_founder(owners: Owners) -> list[str]:
     return failures
 
 
-def _grow(owners: Owners) -> list[str]:
+def _grow(owners: BenchOwners) -> list[str]:
     """Di joins and volunteers. A day later she, Cy and Bob are members, and the network needs no
     single node."""
     owners.join(DI, owners.invite(ANN), "--volunteer")
@@ -142,7 +142,7 @@ def _grow(owners: Owners) -> list[str]:
     return []
 
 
-def _join_without_founder(owners: Owners) -> list[str]:
+def _join_without_founder(owners: BenchOwners) -> list[str]:
     """Ann's machine is off. Eve joins by Bob's invitation, and volunteers."""
     owners.lab.stop(ANN)
     owners.join(EVE, owners.invite(BOB), "--volunteer")
@@ -152,7 +152,7 @@ def _join_without_founder(owners: Owners) -> list[str]:
     return []
 
 
-def _replace_founder(owners: Owners) -> list[str]:
+def _replace_founder(owners: BenchOwners) -> list[str]:
     """Ann never returns. The members admit Eve after her day online, and give her Ann's seat after
     three days of Ann's silence. Ann keeps her credits."""
     before = owners.count_credits(ANN, BOB)
@@ -168,8 +168,8 @@ def _replace_founder(owners: Owners) -> list[str]:
 
 
 def _run_step(
-    owners: Owners, title: str, step: Callable[[Owners], list[str]], is_ring: bool
-) -> Part:
+    owners: BenchOwners, title: str, step: Callable[[BenchOwners], list[str]], is_ring: bool
+) -> ScenarioPart:
     """Run a step, let the owners trade, and check their balances.
 
     In the returned part, `least_s` is the time of the step alone.
@@ -183,7 +183,7 @@ def _run_step(
     failures = [failure for _, failed in trades for failure in failed]
     faults += [*failures, *ledger_faults, *(f"credits burned: {x}" for x in owners.list_burns())]
     faults += [f"{burned} credits burned in all"] * bool(burned)
-    return Part(
+    return ScenarioPart(
         job="club",
         name=title,
         tasks=2 * len(trades),

@@ -58,7 +58,7 @@ def jobs(
     from devnet.bench.jobs.paper import run_paper
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.jobs.shared_machines import run_lab
-    from devnet.bench.report import Recorder
+    from devnet.bench.report import FigureRecorder
 
     if name not in (None, *NAMES):
         raise typer.BadParameter(f"expected one of {', '.join(NAMES)}, got {name!r}")
@@ -67,7 +67,7 @@ def jobs(
     runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
     runs |= {"overnight": overnight.run_overnight, "study": study.run_study, "lab": run_lab}
     runs |= {"paper": run_paper, "inputs": run_inputs, "market": run_market}
-    recorder = Recorder("jobs", {})
+    recorder = FigureRecorder("jobs", {})
     chosen = [name] if name else list(NAMES)
     skipped = []
     if name is None and not media.has_ffmpeg():

@@ -14,13 +14,13 @@ from devnet.bench.jobs.batch import (
     NAMES,
     PRICE_RATIO_MAX,
     SELLERS,
-    Item,
     Progress,
+    SleepingInput,
     describe_naps,
     read_free,
 )
 from devnet.bench.jobs.lab import Lab, open_lab
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from econode.work import Terms
 
 SMALL = "devnet.bench.work.others:empty"
@@ -37,7 +37,7 @@ the items, and the members check them.
 """
 
 
-def run_crowd(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_crowd(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario on a new network. Raises Problem if the network does not start."""
     progress("founding a network of four")
     with open_lab(NAMES, directory) as lab:
@@ -50,14 +50,14 @@ def run_crowd(full: bool, directory: Path | None, progress: Progress) -> Iterato
         yield from _run_workers(lab, full, progress)
 
 
-def _run_workers(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+def _run_workers(lab: Lab, full: bool, progress: Progress) -> Iterator[ScenarioPart]:
     offer = describe_naps(lab)
     workers = list[str]()
     rates = list[float]()
     lab.sell(SELLERS, *offer, "--price", str(MEMBERS_ASK))
-    item, each = (Item(5), 30) if full else (Item(1), 4)
+    item, each = (SleepingInput(5), 30) if full else (SleepingInput(1), 4)
 
-    def run(name: str, working: int, halfway: Callable[[], None] | None = None) -> Part:
+    def run(name: str, working: int, halfway: Callable[[], None] | None = None) -> ScenarioPart:
         progress(f"crowd, {name}: {each * len(workers)} items of {item.seconds} s")
         inputs = [item.make_input(time.time_ns()) for _ in range(each * len(workers))]
         least_s = len(inputs) * (item.seconds or 0) * (1 / len(workers) + 1 / working) / 2
@@ -90,7 +90,7 @@ def _map(
     terms: Terms,
     least_s: float,
     halfway: Callable[[], None] | None = None,
-) -> Part:
+) -> ScenarioPart:
     """Run the inputs through `map`, and check that each comes back exactly once.
 
     `halfway`, if given, is called after half of the results and kills workers. Only then may
@@ -120,7 +120,7 @@ def _map(
         faults.append(f"{burned} credits burned")
     if price_max > PRICE_RATIO_MAX * ASK:
         faults.append(f"an item cost {price_max} credits, where sellers ask {ASK}")
-    return Part(
+    return ScenarioPart(
         job="crowd",
         name=name,
         tasks=len(inputs),

@@ -23,14 +23,14 @@ _TREE_DEPTH = 6
 Model = Literal["none", "tree", "neighbours", "svm", "mirrored-svm"]
 
 
-class Question(NamedTuple):
+class DigitQuestion(NamedTuple):
     """One input of the capability, as JSON with its number and its image, and the right answer."""
 
     data: bytes
     truth: bytes
 
 
-class Reader(msgspec.Struct, frozen=True):
+class DigitReader(msgspec.Struct, frozen=True):
     """A seller's way to read digits. From the question numbered `guesses_from` on, it guesses."""
 
     model: Model
@@ -46,14 +46,14 @@ class Reader(msgspec.Struct, frozen=True):
         return b"%d" % _train(self.model, self.seed).predict([question["image"]])[0]
 
 
-def list_questions(seed: int, numbers: range, *, is_mirrored: bool = False) -> list[Question]:
+def list_questions(seed: int, numbers: range, *, is_mirrored: bool = False) -> list[DigitQuestion]:
     """The questions with these numbers, each on another held-out image."""
     held_out = _shuffle_images(seed)[TRAINING_IMAGES:]
     questions = []
     for number in numbers:
         image, digit = held_out[number]
         data = json.dumps({"number": number, "image": _mirror(image) if is_mirrored else image})
-        questions.append(Question(data.encode(), b"%d" % digit))
+        questions.append(DigitQuestion(data.encode(), b"%d" % digit))
     return questions
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 import econode
-from devnet.bench.jobs.digit_readers import Reader, list_questions
+from devnet.bench.jobs.digit_readers import DigitReader, list_questions
 
 _POLL_S = 0.1
 
@@ -22,7 +22,7 @@ class DigitOffer(msgspec.Struct, frozen=True):
 
     name: str
     price: int
-    reader: Reader
+    reader: DigitReader
     docstring: str
 
 

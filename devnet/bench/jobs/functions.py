@@ -19,7 +19,7 @@ import econode
 from devnet.bench.jobs import readings
 from devnet.bench.jobs.batch import NAMES, SELLERS, Progress
 from devnet.bench.jobs.lab import Lab, open_lab
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from devnet.bench.work import others
 from econode import values
 from econode.machine.machine_size import count_cores
@@ -34,13 +34,13 @@ DASK_RATIO_MAX = 1.3 * 1.15
 _ROW_BYTES = 16
 
 
-def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario `data` on a new network. Raises Problem if the network does not start."""
     with _open_lab(directory, progress, "pandas", "pyarrow") as lab:
         yield from _run_data(lab, full, progress)
 
 
-def _run_data(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+def _run_data(lab: Lab, full: bool, progress: Progress) -> Iterator[ScenarioPart]:
     stations, size = (200, 500_000_000) if full else (40, 20_000_000)
     progress(f"data: writing {size // 1_000_000} MB, and running {stations} calls here alone")
     path = _write_readings(lab.folder / "readings.parquet", stations, size)
@@ -75,7 +75,7 @@ def adopt(lab: Lab, module: ModuleType) -> ModuleType:
     return sys.modules[name]
 
 
-def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[ScenarioPart]:
     """Time the overhead of calls, with no call run on the buyer's machine."""
     count = others.BUSY_ITEMS if full else others.BUSY_ITEMS // 20
     for name, size in (("cold start", 1), ("warm start", 1), ("short calls", count)):
@@ -95,13 +95,13 @@ def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
         yield part
 
 
-def run_search(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_search(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario `search` on a new network. Raises Problem if the network does not start."""
     with _open_lab(directory, progress, "sklearn") as lab:
         yield from _run_search(lab, full, progress)
 
 
-def _run_search(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+def _run_search(lab: Lab, full: bool, progress: Progress) -> Iterator[ScenarioPart]:
     digits = importlib.import_module("sklearn.datasets").load_digits(return_X_y=True)
     steps = 8 if full else 2
     grid = {"C": [2.0**n for n in range(steps)], "gamma": [4.0**-n / 200 for n in range(steps)]}
@@ -121,7 +121,9 @@ def _run_search(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     yield from _run_twice(lab, "search", on_network, expected, alone_s)
 
 
-def run_data_and_search(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_data_and_search(
+    full: bool, directory: Path | None, progress: Progress
+) -> Iterator[ScenarioPart]:
     """Run the scenarios `data` and `search` on one network. Raises Problem if it does not start."""
     with _open_lab(directory, progress, "pandas", "pyarrow", "sklearn") as lab:
         yield from _run_data(lab, full, progress)
@@ -156,7 +158,7 @@ def _run_twice(
     expected: Sequence[Any],
     alone_s: float,
     **options: Any,
-) -> Iterator[Part]:
+) -> Iterator[ScenarioPart]:
     """Run the work with defaults, where the buyer's machine may do most calls, and then on the
     network alone."""
     least_s = alone_s / count_cores()
@@ -172,7 +174,7 @@ def _run(
     expected: Sequence[Any],
     least_s: float,
     **options: Any,
-) -> Part:
+) -> ScenarioPart:
     """Time `work`, and check that its results equal `expected` within the default tolerance."""
     burned = lab.count_burned()
     node = lab.connect()
@@ -191,7 +193,7 @@ def _run(
         faults.append(f"{burned} credits burned")
     if options.get("local") == 0 and (not cost or "own" in pool.checks):
         faults.append(f"the network did not run all calls: {pool.checks}, {cost} credits")
-    return Part(
+    return ScenarioPart(
         job=job,
         name=name,
         tasks=len(found),

@@ -12,7 +12,7 @@ from pathlib import Path
 from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.night import ANN, BOB, Night
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from devnet.bench.jobs.sites import Loopback
 from devnet.bench.work.others import read_cpu_s
 
@@ -22,7 +22,7 @@ _RATIO_MAX = 1.2
 _WAIT_S_MAX = 3_600.0
 
 
-def run_inputs(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_inputs(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """With `full`, the sweeps have 1,000 and 10,000 inputs, else 100 and 1,000. Raises Problem."""
     require()
     with (
@@ -42,7 +42,7 @@ def run_inputs(full: bool, directory: Path | None, progress: Progress) -> Iterat
         yield large
 
 
-def _run_sweep(night: Night, count: int) -> tuple[Part, float]:
+def _run_sweep(night: Night, count: int) -> tuple[ScenarioPart, float]:
     """Detach, await and fetch a sweep of `true`. Also returns the CPU time for each input."""
     (night.find_project(ANN) / "inputs").write_text("\n".join(map(str, range(count))))
     began_s, began_cpu_s = time.monotonic(), read_cpu_s()
@@ -54,7 +54,7 @@ def _run_sweep(night: Night, count: int) -> tuple[Part, float]:
     seconds = time.monotonic() - began_s
     job = night.ask(ANN, f"/v1/jobs/{id_}")
     failed = count - job["done"]
-    part = Part(
+    part = ScenarioPart(
         job="inputs",
         name=f"{1_000 * cpu_s:.0f} ms of CPU each",
         tasks=count,

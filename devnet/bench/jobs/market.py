@@ -14,12 +14,12 @@ from pathlib import Path
 from statistics import fmean
 
 from devnet.bench.jobs.batch import Progress
-from devnet.bench.jobs.digit_readers import Question, Reader, list_questions
+from devnet.bench.jobs.digit_readers import DigitQuestion, DigitReader, list_questions
 from devnet.bench.jobs.digit_seller import DigitOffer
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.market_costs import Hindsight, Way
-from devnet.bench.jobs.market_network import FOUNDER, MarketNetwork, Offers, Purchases
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.market_network import FOUNDER, BuyerRun, MarketNetwork, Offers
+from devnet.bench.jobs.result import ScenarioPart
 
 LIAR, MEDIOCRE, TURNCOAT, GOOD = SELLERS = "liar", "mediocre", "turncoat", "good"
 LIAR_PRICE, LIAR_PRICE_LOW, GOOD_PRICE = 6, 1, 12
@@ -53,15 +53,19 @@ class _Trial:
         suffix = suffix if self.has_verdicts else "-control"
         name = f"digit-{self.way}-{self.liar_price}-{seed}{suffix}"
         terms = {
-            LIAR: (self.liar_price, Reader("none", seed), "Reads any digit, at the best price."),
-            MEDIOCRE: (8, Reader("tree", seed), "Reads a digit with a decision tree."),
-            TURNCOAT: (10, Reader("neighbours", seed, turn), "Finds the most similar digits."),
-            GOOD: (GOOD_PRICE, Reader("svm", seed), "Classifies a digit with an SVM."),
+            LIAR: (
+                self.liar_price,
+                DigitReader("none", seed),
+                "Reads any digit, at the best price.",
+            ),
+            MEDIOCRE: (8, DigitReader("tree", seed), "Reads a digit with a decision tree."),
+            TURNCOAT: (10, DigitReader("neighbours", seed, turn), "Finds the most similar digits."),
+            GOOD: (GOOD_PRICE, DigitReader("svm", seed), "Classifies a digit with an SVM."),
         }
         return {seller: DigitOffer(name, *each) for seller, each in terms.items()}
 
 
-def run_market(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_market(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario. A small run has one seed, and buys by tasks in only one trial.
 
     Raises Problem if the network does not start.
@@ -90,7 +94,7 @@ def run_market(full: bool, directory: Path | None, progress: Progress) -> Iterat
             yield _run_specialists(network, way, seeds)
 
 
-def _run_trial(network: MarketNetwork, trial: _Trial, seeds: range) -> Part:
+def _run_trial(network: MarketNetwork, trial: _Trial, seeds: range) -> ScenarioPart:
     runs, yardsticks = [], []
     for seed in seeds:
         offers = trial.make_offers(seed)
@@ -116,7 +120,7 @@ def _run_trial(network: MarketNetwork, trial: _Trial, seeds: range) -> Part:
     return _make_part(trial.label, runs, figures, faults)
 
 
-def _confirm_yardstick(network: MarketNetwork, count: int) -> Part:
+def _confirm_yardstick(network: MarketNetwork, count: int) -> ScenarioPart:
     """Buy with the best fixed `avoid`, and compare the real bill with the predicted one."""
     offers = _Trial("tasks", LIAR_PRICE).make_offers(0, "-avoid")
     questions = list_questions(0, range(ORDERS))
@@ -134,7 +138,7 @@ def _confirm_yardstick(network: MarketNetwork, count: int) -> Part:
     return _make_part("tasks, best avoid", [run], figures, faults)
 
 
-def _run_later_buyers(network: MarketNetwork, way: Way, seeds: range) -> Part:
+def _run_later_buyers(network: MarketNetwork, way: Way, seeds: range) -> ScenarioPart:
     """Let new buyers order a capability that the founder has rated, and an unrated twin of it."""
     trial = _Trial(way, LIAR_PRICE)
     informed, uninformed = [], []
@@ -156,17 +160,21 @@ def _run_later_buyers(network: MarketNetwork, way: Way, seeds: range) -> Part:
     return _make_part(f"{way}, later buyer", informed + uninformed, figures, faults)
 
 
-def _run_specialists(network: MarketNetwork, way: Way, seeds: range) -> Part:
+def _run_specialists(network: MarketNetwork, way: Way, seeds: range) -> ScenarioPart:
     """Let two sellers both offer to read upright and mirrored digits, at one price.
 
     Each has trained on one kind. Its share is taken over the second half of that kind's orders.
     """
     specialists = {"upright": GOOD, "mirrored": MEDIOCRE}
-    runs: dict[str, list[Purchases]] = {kind: [] for kind in specialists}
+    runs: dict[str, list[BuyerRun]] = {kind: [] for kind in specialists}
     for seed in seeds:
         terms = {
-            GOOD: (GOOD_PRICE, Reader("svm", seed), "Reads a digit."),
-            MEDIOCRE: (GOOD_PRICE, Reader("mirrored-svm", seed), "Names the digit in an image."),
+            GOOD: (GOOD_PRICE, DigitReader("svm", seed), "Reads a digit."),
+            MEDIOCRE: (
+                GOOD_PRICE,
+                DigitReader("mirrored-svm", seed),
+                "Names the digit in an image.",
+            ),
         }
         offers = {
             kind: {name: DigitOffer(f"{kind}-{way}-{seed}", *each) for name, each in terms.items()}
@@ -194,7 +202,7 @@ def _name_newcomer(way: Way, seed: int) -> str:
     return f"newcomer-{way}-{seed}"
 
 
-def _look_back(offers: Offers, questions: Sequence[Question]) -> Hindsight:
+def _look_back(offers: Offers, questions: Sequence[DigitQuestion]) -> Hindsight:
     right = {
         seller: sum(offer.reader.answer(each.data) == each.truth for each in questions)
         for seller, offer in offers.items()
@@ -203,9 +211,9 @@ def _look_back(offers: Offers, questions: Sequence[Question]) -> Hindsight:
 
 
 def _make_part(
-    name: str, runs: Sequence[Purchases], figures: Mapping[str, float], faults: Sequence[str]
-) -> Part:
-    return Part(
+    name: str, runs: Sequence[BuyerRun], figures: Mapping[str, float], faults: Sequence[str]
+) -> ScenarioPart:
+    return ScenarioPart(
         job="market",
         name=name,
         tasks=sum(len(run.sellers) for run in runs),

@@ -17,7 +17,7 @@ Way = Literal["tasks", "calls"]
 
 
 @dataclass(frozen=True)
-class Bill:
+class BuyerCosts:
     """The credits that a buyer paid or burned in a run, and the answers that it got."""
 
     credits: float
@@ -37,7 +37,7 @@ class Hindsight:
     right: Mapping[str, int]
     count: int
 
-    def predict_bill(self, way: Way, avoided: Collection[str]) -> Bill:
+    def predict_bill(self, way: Way, avoided: Collection[str]) -> BuyerCosts:
         """The bill of a buyer that avoids these sellers, so that the cheapest other gets all work.
 
         A call costs that seller's price. A task costs the second price, or a lone bidder's own,
@@ -48,7 +48,7 @@ class Hindsight:
         if way == "tasks":
             rules = Parameters()
             price += compute_bonus(rules, DEFAULT_TERMS, price) + rules.operation_fee
-        return Bill(price * self.count, self.right[winner], self.count - self.right[winner])
+        return BuyerCosts(price * self.count, self.right[winner], self.count - self.right[winner])
 
     def find_best_avoid(self, way: Way, wrong_cost: int) -> tuple[str, ...]:
         """The sellers to avoid for the lowest cost of a good answer."""

@@ -11,10 +11,10 @@ from typing import Any
 import msgspec
 
 import econode
-from devnet.bench.jobs.digit_readers import Question
+from devnet.bench.jobs.digit_readers import DigitQuestion
 from devnet.bench.jobs.digit_seller import DigitOffer
-from devnet.bench.jobs.market_costs import Bill, Way
-from devnet.bench.jobs.owners import Owners
+from devnet.bench.jobs.market_costs import BuyerCosts, Way
+from devnet.bench.jobs.owners import BenchOwners
 from devnet.bench.jobs.sites import Loopback
 from devnet.processes import NodeProcess, stop_all
 from econode.machine.syncing import write_atomic
@@ -30,10 +30,10 @@ Offers = Mapping[str, DigitOffer]
 
 
 @dataclass(frozen=True)
-class Purchases:
+class BuyerRun:
     """The outcome of a buyer's run. `sellers` names the seller of each answer, in order."""
 
-    bill: Bill
+    bill: BuyerCosts
     sellers: Sequence[str]
     seconds: float
     burned: int
@@ -61,7 +61,7 @@ class MarketNetwork:
 
     def __init__(self, folder: Path, sellers: Sequence[str], newcomers: Sequence[str]) -> None:
         names = (FOUNDER, *sellers, *newcomers)
-        self._owners = Owners(folder, names, Loopback(names))
+        self._owners = BenchOwners(folder, names, Loopback(names))
         self._sellers = sellers
         self._lab = self._owners.lab
         self.ids = self._lab.peer_ids
@@ -116,11 +116,11 @@ class MarketNetwork:
         buyer: str,
         way: Way,
         offers: Offers,
-        questions: Sequence[Question],
+        questions: Sequence[DigitQuestion],
         *,
         has_verdicts: bool = True,
         avoid: Sequence[str] = (),
-    ) -> Purchases:
+    ) -> BuyerRun:
         """Order an answer to each question, one after the other. Only tasks can `avoid` sellers.
 
         Raises Problem if an answer is not the one that the yardstick assumes of its seller.
@@ -141,9 +141,9 @@ class MarketNetwork:
                 detail = f"expected {expected!r} from {names[peer]}, got {answer!r}"
                 raise Problem("bench-jobs", detail, where=capability)
             right += answer == question.truth
-        bill = Bill(before.credits - after.credits + income, right, len(questions) - right)
+        bill = BuyerCosts(before.credits - after.credits + income, right, len(questions) - right)
         sellers = [names[peer] for peer, _ in bought]
-        return Purchases(bill, sellers, seconds, after.burned - before.burned)
+        return BuyerRun(bill, sellers, seconds, after.burned - before.burned)
 
     def _join(self, names: Sequence[str]) -> None:
         for name in names:
@@ -165,7 +165,7 @@ def _order(
     node: Node,
     way: Way,
     capability: str,
-    question: Question,
+    question: DigitQuestion,
     has_verdicts: bool,
     terms: Mapping[str, Any],
 ) -> tuple[str, bytes]:

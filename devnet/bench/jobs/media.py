@@ -12,7 +12,7 @@ from pathlib import Path
 
 from devnet.bench.jobs.batch import NAMES, RUNS, SELLERS, Progress, map_batches, read_free
 from devnet.bench.jobs.lab import Lab, open_lab
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from node.problem import Problem
 
 _COMMAND = (
@@ -25,7 +25,7 @@ def has_ffmpeg() -> bool:
     return shutil.which("ffmpeg") is not None
 
 
-def run_media(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_media(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario. Raises Problem without ffmpeg, or if the network does not start."""
     if not has_ffmpeg():
         raise Problem("bench-jobs", "the job media needs ffmpeg", remedy="install it")
@@ -34,7 +34,9 @@ def run_media(full: bool, directory: Path | None, progress: Progress) -> Iterato
         yield from _convert(lab, full, progress)
 
 
-def run_media_and_batch(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_media_and_batch(
+    full: bool, directory: Path | None, progress: Progress
+) -> Iterator[ScenarioPart]:
     """Run the scenarios `media` and `batch` on one network.
 
     This needs ffmpeg. Raises Problem if the network does not start.
@@ -46,7 +48,7 @@ def run_media_and_batch(full: bool, directory: Path | None, progress: Progress) 
         yield from map_batches(lab, full, progress)
 
 
-def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[ScenarioPart]:
     (folder := lab.folder / "clips").mkdir()
     count, frames = (10, 2_605) if full else (3, 25)  # a frame has 115 kB
     clips = [_film(folder / f"{n}.y4m", n, frames) for n in range(count)]
@@ -71,7 +73,7 @@ def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
             faults.append(f"the result for {clip.name} differs from that of a local run")
     least_s = (time.monotonic() - began_s) * RUNS / len(SELLERS)
     burned = lab.count_burned()
-    yield Part(
+    yield ScenarioPart(
         job="media",
         name="clips",
         tasks=len(clips),

@@ -12,8 +12,8 @@ from contextlib import chdir, suppress
 from pathlib import Path
 from typing import Any
 
-from devnet.bench.jobs.owners import Owners
-from devnet.bench.jobs.sites import Routers, Site
+from devnet.bench.jobs.owners import BenchOwners
+from devnet.bench.jobs.sites import BenchSite, Routers
 from devnet.processes import NodeProcess, stop_all
 from node.home.folder import Home
 from node.problem import Problem
@@ -33,11 +33,11 @@ class Night:
     def __init__(
         self,
         folder: Path,
-        site: Site,
+        site: BenchSite,
         names: Sequence[str] = NAMES,
         cores: Mapping[str, int] = {BOB: WORKERS},
     ) -> None:
-        self.owners = Owners(folder, names, site)
+        self.owners = BenchOwners(folder, names, site)
         self._cores = cores
         self.lab = self.owners.lab
         self._site = site

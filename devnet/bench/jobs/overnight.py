@@ -15,8 +15,8 @@ from pathlib import Path
 from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.night import ANN, BOB, CY, NAMES, WORKERS, Night
-from devnet.bench.jobs.result import Part
-from devnet.bench.jobs.sites import Loopback, Site, open_routers
+from devnet.bench.jobs.result import ScenarioPart
+from devnet.bench.jobs.sites import BenchSite, Loopback, open_routers
 
 LINE = 20, 40
 """Bob's line: Mbit/s, and the round trip in milliseconds."""
@@ -55,7 +55,7 @@ if __name__ == "__main__":
 _FILES = 2_000
 
 
-def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """With `full`, all are behind routers, and the calls take half an hour. Raises Problem."""
     require()
     steps = {
@@ -66,7 +66,7 @@ def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Ite
     }
     with tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as name:
         folder = Path(name).resolve()
-        opened: AbstractContextManager[Site] = nullcontext(Loopback(NAMES))
+        opened: AbstractContextManager[BenchSite] = nullcontext(Loopback(NAMES))
         if full:
             opened = open_routers(NAMES, (ANN, BOB), folder, {BOB: LINE})
         with opened as site, closing(Night(folder, site)) as night:
@@ -78,7 +78,7 @@ def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Ite
                 seconds = time.monotonic() - began_s
                 job = night.ask(buyer, "/v1/jobs")["jobs"][0]
                 burned, unsound = night.owners.audit()
-                yield Part(
+                yield ScenarioPart(
                     job="overnight",
                     name=title,
                     tasks=job["done"],

@@ -13,7 +13,7 @@ from typing import Any
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from devnet.bench.jobs.sites import Site
+from devnet.bench.jobs.sites import BenchSite
 from econode.machine.syncing import write_atomic
 from econode.node import Node
 from node.machine.clock import CLOCK_FILE_VARIABLE
@@ -22,14 +22,16 @@ from node.membership.seats.steward import POLL_SECONDS
 TRADE_S_MAX = 180.0
 
 
-class Owners:
+class BenchOwners:
     """The owners. Each shares a machine of `site`, and sells a command that counts words.
 
     The first owner founds the network. Their clocks begin `ahead_s` seconds ahead of the real time.
     Methods raise Problem if a command fails, or a node does not reach the awaited state in time.
     """
 
-    def __init__(self, folder: Path, names: Sequence[str], site: Site, ahead_s: int = 0) -> None:
+    def __init__(
+        self, folder: Path, names: Sequence[str], site: BenchSite, ahead_s: int = 0
+    ) -> None:
         self.site = site
         self._clock = folder.resolve() / "clock"
         self._ahead_s = ahead_s

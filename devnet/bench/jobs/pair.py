@@ -17,7 +17,7 @@ import econode
 from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import adopt, require
 from devnet.bench.jobs.lab import Lab
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from econode.machine.machine_size import count_cores
 from node.problem import Problem
 
@@ -30,7 +30,7 @@ CALL_S = 1.0
 _JOINING_S_MAX = 180
 
 
-def run_pair(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_pair(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """Run the scenario: each node buys from a partner that has run nothing yet, and from one that
     freezes during the job.
 
@@ -93,7 +93,7 @@ def _run(
     alone_s: float,
     *,
     is_cold: bool,
-) -> Part:
+) -> ScenarioPart:
     other = lab.nodes[PARTNER if buyer == FOUNDER else FOUNDER]
     stalls = name.endswith("stalls")
     burned = lab.count_burned()
@@ -117,7 +117,7 @@ def _run(
     faults = [f"{failed} estimates are wrong, or repeat another"] * bool(failed)
     faults += [f"{burned} credits burned"] * bool(burned and not stalls)
     faults += ["the partner got no task"] * (not (cost or stalls))
-    return Part(
+    return ScenarioPart(
         job="pair",
         name=name,
         tasks=len(calls),

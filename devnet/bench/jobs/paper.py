@@ -22,11 +22,11 @@ from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.gates import Gates
 from devnet.bench.jobs.night import ANN, Night
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from devnet.bench.jobs.sites import Loopback
 from econode.exec.formats.sweep_rules import UNREACHABLE
 from econode.exec.place.auction import assess_bid
-from econode.exec.place.award import Demand, compute_score
+from econode.exec.place.award import CommandDemand, compute_score
 from econode.schemas.commands import CommandBid, CommandBids
 from node.problem import Problem
 from protocols.exec.placing import UNREACHABLE_SECONDS_MAX
@@ -50,7 +50,7 @@ _SCRIPTS = {
 _SWEEP = "--each", "table.csv", "--columns", "--", "sh", "fit.sh", "{name}", "{rate}"
 
 
-def run_paper(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_paper(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """With `full`, the table has 60 settings instead of 36. Raises Problem."""
     require()
     cores = dict.fromkeys(_SELLERS, _CORES)
@@ -183,10 +183,10 @@ class _Paper:
     def _rank_for_uninvolved(self) -> list[str]:
         """The two other sellers as SOUND ranks them. Empty unless both bid."""
         bids = self._read_bids(SOUND)
-        scores = {x: compute_score(assess_bid(bids[x], None), Demand()) for x in bids}
+        scores = {x: compute_score(assess_bid(bids[x], None), CommandDemand()) for x in bids}
         return sorted(scores, key=scores.__getitem__) if len(scores) == 2 else []
 
-    def audit(self, seconds: float) -> Part:
+    def audit(self, seconds: float) -> ScenarioPart:
         night = self._night
         # With --retry, what the dead seller had may start again. Nothing else may.
         starts = self._gates.count_starts(home=FULL) + self._gates.count_starts(home=SOUND)
@@ -197,7 +197,7 @@ class _Paper:
             self._faults.append(f"these files differ from a run at home: {differing}")
         burned, unsound = night.owners.audit()
         jobs = list(map(self._read, self._jobs))
-        return Part(
+        return ScenarioPart(
             job="paper",
             name="chain",
             tasks=len(self._settings) + 2,

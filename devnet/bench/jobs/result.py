@@ -2,11 +2,11 @@
 
 import msgspec
 
-from devnet.bench.report import Machine, describe_machine
+from devnet.bench.report import BenchMachine, describe_machine
 from node.commands.common import render_pairs, render_table
 
 
-class Part(msgspec.Struct, frozen=True, kw_only=True):
+class ScenarioPart(msgspec.Struct, frozen=True, kw_only=True):
     """The outcome of one part of a scenario.
 
     `least_s` is the ideal time, given the runs and the sellers, or 0 if the part has none.
@@ -28,18 +28,18 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     figures: dict[str, bool | float] = {}
     faults: tuple[str, ...] = ()
 
-    def retime(self, name: str, seconds: float) -> Part:
+    def retime(self, name: str, seconds: float) -> ScenarioPart:
         """A copy of this part that shows another system's name and time, for comparison."""
         return msgspec.structs.replace(self, name=name, seconds=seconds, cost=0, faults=())
 
-    def add_fault(self, fault: str) -> Part:
+    def add_fault(self, fault: str) -> ScenarioPart:
         return msgspec.structs.replace(self, faults=(*self.faults, fault))
 
 
 class JobsReport(msgspec.Struct, frozen=True, kw_only=True):
     full: bool
-    machine: Machine
-    parts: tuple[Part, ...]
+    machine: BenchMachine
+    parts: tuple[ScenarioPart, ...]
     skipped: tuple[str, ...] = ()
     """Each scenario that this machine cannot run, with the reason."""
 
@@ -70,7 +70,7 @@ def render(report: JobsReport) -> list[str]:
     return [*render_table(head, rows), "", *render_pairs(describe_machine(report.machine)), *notes]
 
 
-def _render_figures(part: Part) -> str:
+def _render_figures(part: ScenarioPart) -> str:
     def render_value(value: float) -> str:
         return ("yes" if value else "no") if isinstance(value, bool) else f"{value:.4g}"
 

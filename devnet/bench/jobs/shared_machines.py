@@ -15,7 +15,7 @@ from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from devnet.bench.jobs.night import ANN, BOB, CY, Night
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from devnet.bench.jobs.sites import Loopback
 from node.problem import Problem
 
@@ -27,7 +27,7 @@ _WAIT_S_MAX = 180.0
 _POLL_S = 0.3
 
 
-def run_lab(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_lab(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """With `full`, the sweep has 200 inputs. Raises Problem."""
     require()
     with (
@@ -129,14 +129,14 @@ class _Day:
         night.type(BOB, "job", "wait", *(self._jobs[name] for name in ("serial", *_WIDE[:-1])))
         self._wait("the sweep's release", lambda: self._read_sweep()["run_state"] == "released")
 
-    def audit(self, seconds: float) -> Part:
+    def audit(self, seconds: float) -> ScenarioPart:
         starts = self._gates.count_starts()
         starts.subtract([*self._inputs, *self._jobs])
         if +starts:
             self._faults.append(f"these have started too often: {sorted(+starts)}")
         burned, unsound = self._night.owners.audit()
         sweep = self._read_sweep()
-        return Part(
+        return ScenarioPart(
             job="lab",
             name="sweep",
             tasks=sweep["done"],

@@ -23,7 +23,7 @@ _PORT = 4710
 _UV_SETTINGS = "UV_CONFIG_FILE"
 
 
-class Site(Protocol):
+class BenchSite(Protocol):
     """The network between the owners' machines."""
 
     reachable: Collection[str]

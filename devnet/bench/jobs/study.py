@@ -27,9 +27,9 @@ from devnet import conda_channel, like_a_mac
 from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
-from devnet.bench.jobs.result import Part
+from devnet.bench.jobs.result import ScenarioPart
 from devnet.bench.jobs.sites import Loopback
-from devnet.bench.jobs.terminal import Session, run_on_terminal
+from devnet.bench.jobs.terminal import TypedSession, run_on_terminal
 from econode.exec.environments.conda.conda_solving import name_subdir
 from econode.machine.platforms import MACHINE
 from node.problem import Problem
@@ -78,7 +78,7 @@ _POLL_SECONDS = 0.2
 _MAKE = "gnumake"
 
 
-def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
     """With `full`, the data set has 50,000 files. Raises Problem."""
     require()
     if missing := [name for name in ("git", "make") if not shutil.which(name, path=os.defpath)]:
@@ -112,7 +112,7 @@ def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterato
                 if differing := _read_files(project).items() ^ _read_files(control).items():
                     faults.append(f"these differ from the run at home: {sorted(dict(differing))}")
                 burned, unsound = night.owners.audit()
-                yield Part(
+                yield ScenarioPart(
                     job="study",
                     name=title,
                     tasks=job["done"],
@@ -154,7 +154,7 @@ def _make_at_home(project: Path) -> float:
     return time.monotonic() - began_s
 
 
-def _type_command(folder: Path, project: Path, *words: str) -> Session:
+def _type_command(folder: Path, project: Path, *words: str) -> TypedSession:
     command = [sys.executable, "-m", like_a_mac.__name__, "econode_command", "node.cli", *words]
     variables = {
         "ECONODE_HOME": str(folder / ANN),
@@ -165,7 +165,7 @@ def _type_command(folder: Path, project: Path, *words: str) -> Session:
     return run_on_terminal(command, project / "experiment", variables)
 
 
-def _make_at_partner(folder: Path, project: Path, detaches: bool) -> list[Session]:
+def _make_at_partner(folder: Path, project: Path, detaches: bool) -> list[TypedSession]:
     type_command = partial(_type_command, folder, project)
     if not detaches:
         return [type_command("exec", "--with", _MAKE, "--", _MAKE)]
@@ -199,7 +199,7 @@ def _look_into_run(folder: Path, project: Path) -> list[str]:
     return faults + [f"expected {expected}, got {text!r}" for text in wrong]
 
 
-def _list_faults(sessions: list[Session], questions_max: int) -> list[str]:
+def _list_faults(sessions: list[TypedSession], questions_max: int) -> list[str]:
     faults = [f"a command has failed: {each.text[-500:]}" for each in sessions if each.exit_code]
     if "builds for Linux" not in " ".join(sessions[0].text.split()):
         faults.append("the change of platform was not named")

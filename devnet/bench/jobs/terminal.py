@@ -15,7 +15,7 @@ _QUESTION = b"[y/N] "
 _LOGIN = "import os, sys; os.login_tty(0); os.execv(sys.argv[1], sys.argv[1:])"
 
 
-class Session(NamedTuple):
+class TypedSession(NamedTuple):
     exit_code: int
     text: str
     questions: int
@@ -27,7 +27,7 @@ def run_on_terminal(
     variables: Mapping[str, str],
     answer: str = "y",
     seconds_max: float = 600,
-) -> Session:
+) -> TypedSession:
     """Give the same answer to each question. Raises Problem if the command does not end."""
     outer, inner = os.openpty()
     words = [sys.executable, "-ISc", _LOGIN, *command]
@@ -45,7 +45,7 @@ def run_on_terminal(
                 more = b""
             if not more:
                 text = shown.decode(errors="replace").replace("\r", "")
-                return Session(process.wait(), text, shown.count(_QUESTION))
+                return TypedSession(process.wait(), text, shown.count(_QUESTION))
             shown += more
             if shown.endswith(_QUESTION):
                 terminal.write(f"{answer}\n".encode())

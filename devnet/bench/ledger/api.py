@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from devnet.bench.ledger.api_home import make_home
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.processes import run_homes
 from node.client.client import NodeClient, connect
 from node.home.folder import Home
@@ -31,10 +31,10 @@ def measure_api(
     repetitions: int,
     directory: Path | None = None,
     progress: Callable[[str], None] = lambda _: None,
-) -> Report:
+) -> BenchReport:
     """Milliseconds of each read with `tasks` settled tasks in the ledger. Raises Problem when the
     node does not start or refuses a request."""
-    recorder = Recorder("api", {"tasks": tasks, "requests of each": repetitions})
+    recorder = FigureRecorder("api", {"tasks": tasks, "requests of each": repetitions})
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
         home = make_home(Path(folder), tasks, progress)
         with run_homes([home]), _wait_answer(home) as client:
@@ -117,7 +117,7 @@ def _time_reads(home: Home, client: NodeClient, path: str, repetitions: int) -> 
     return times[1:]
 
 
-def _add(recorder: Recorder, name: str, times: list[float]) -> None:
+def _add(recorder: FigureRecorder, name: str, times: list[float]) -> None:
     times.sort()
     for percent in (50, 95, 99):
         value = times[min(len(times) - 1, len(times) * percent // 100)]

@@ -44,7 +44,7 @@ from protocols.messages import (
     compute_batch_digest,
 )
 from protocols.state_tree import digest_state
-from protocols.step import Snapshot
+from protocols.step import StateSnapshot
 
 MEMBERS = 4
 TASKS_AT_ONCE = 32
@@ -121,13 +121,13 @@ class Ledgers:
         payload = encode(log.Head(header.author, header.position, header.hash()))
         return self._collect(log.HEAD_KIND, payload)
 
-    def make_snapshot(self) -> Snapshot:
+    def make_snapshot(self) -> StateSnapshot:
         """The current state, certified."""
         state = self.chain.dump_state()
         position = self.chain.get_position()
         payload = encode(Checkpoint(position, self.chain.get_head(), digest_state(state)))
         certificate = self._collect(CHECKPOINT_KIND, payload)
-        return Snapshot(self.committee.id, position, certificate, state)
+        return StateSnapshot(self.committee.id, position, certificate, state)
 
     def _collect(self, kind: str, payload: bytes) -> bytes:
         context = Context(self.committee.network, self.committee.id, 0, kind)

@@ -13,13 +13,13 @@ from pathlib import Path
 from statistics import mean
 
 import econode
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import open_village, read_cpu_ms, wait_connected
 from devnet.bench.trading.tasks import wait_offered
 from devnet.bench.work import others
 from devnet.founding import write_home
 from devnet.processes import run_homes
-from devnet.sim.growth import MEMBERS, Costs, World
+from devnet.sim.growth import MEMBERS, Costs, GrowthWorld
 from econode.tasks.scheduler import AHEAD
 from identity.keys import PrivateKey
 from node.client.client import NodeClient
@@ -42,11 +42,11 @@ _POLL_S = 0.1
 
 def measure_committees(
     runs_ms: Sequence[int], seconds: int, directory: Path | None, progress: Callable[[str], None]
-) -> Report:
+) -> BenchReport:
     """Compare one committee with several for each run time of a task, over `seconds` of simulated
     time. Raises Problem when a node or a task fails."""
     settings = {"workers": _WORKERS, "buyers": _BUYERS, "committees at most": _COMMITTEES}
-    recorder = Recorder("committees", settings)
+    recorder = FigureRecorder("committees", settings)
     progress("measuring the costs of a task on seven nodes")
     costs = measure_costs(3, directory)
     for name in ("member", "follower", "bid", "buyer"):
@@ -66,7 +66,7 @@ def measure_committees(
 def _simulate(costs: Costs, run_ms: int, committees: int, seconds: int) -> tuple[float, int]:
     """Return the tasks per second of a network that may grow to `committees` committees, and the
     number of committees that it has."""
-    world = World(costs, run_ms, MEMBERS * (committees - 1), _WORKERS, _BUYERS)
+    world = GrowthWorld(costs, run_ms, MEMBERS * (committees - 1), _WORKERS, _BUYERS)
     world.run(_GROWING_S if committees > 1 else _WARMING_S)
     rate = world.run(seconds)
     if world.counts["failed"] or not rate:

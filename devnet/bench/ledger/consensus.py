@@ -15,10 +15,10 @@ from pathlib import Path
 import trio
 
 from devnet.bench import limits
-from devnet.bench.ledger.group import Group, open_group
+from devnet.bench.ledger.group import MemberProcesses, open_group
 from devnet.bench.ledger.member import ACCOUNT_OUTSTANDING_MAX
-from devnet.bench.ledger.member_protocol import Reading
-from devnet.bench.report import Recorder, Report, Setting
+from devnet.bench.ledger.member_protocol import MemberReading
+from devnet.bench.report import BenchReport, FigureRecorder, Setting
 
 PHASES = {
     "single": 1,
@@ -53,7 +53,7 @@ def measure_consensus(
     repetitions: int = REPETITIONS,
     progress: Callable[[str], None] = lambda _: None,
     is_short: bool = False,
-) -> Report:
+) -> BenchReport:
     """Measure `nodes` members for about `seconds`; a tenth of that goes to the machine's raw speed.
 
     With `is_short` only the first three phases run; otherwise the later ones take `seconds` more.
@@ -61,7 +61,7 @@ def measure_consensus(
     """
     phases = {name: PHASES[name] for name in FIRST} if is_short else PHASES
     settings: dict[str, Setting] = {"nodes": nodes, "seconds": seconds, **phases}
-    recorder = Recorder("consensus", settings)
+    recorder = FigureRecorder("consensus", settings)
     progress("the machine's limits")
     share = seconds / 40
     sign_us, verify_us = limits.add_signatures(recorder, share)
@@ -120,8 +120,12 @@ async def _measure(
 
 
 async def run_phase(
-    group: Group, outstanding: int, seconds: float, bundle: int = 1, together: bool = False
-) -> tuple[list[Reading], list[Reading]]:
+    group: MemberProcesses,
+    outstanding: int,
+    seconds: float,
+    bundle: int = 1,
+    together: bool = False,
+) -> tuple[list[MemberReading], list[MemberReading]]:
     await group.set_load(outstanding, bundle, together)
     await trio.sleep(seconds * WARM_UP_SHARE)
     before = await group.read()
@@ -134,7 +138,9 @@ async def run_phase(
     return before, after
 
 
-def evaluate(before: list[Reading], after: list[Reading]) -> dict[tuple[str, str], float]:
+def evaluate(
+    before: list[MemberReading], after: list[MemberReading]
+) -> dict[tuple[str, str], float]:
     """Compute one phase's figures, by name and unit, from the members' readings before and after.
 
     The last reading in each list is from the member that generates the load.

@@ -17,10 +17,10 @@ from crdt.exchange import LINES_MAX, HeadLine, LogEntries, LogHeads
 from crdt.facts import COMMON, Minted, Move, Settled, decode_fact, encode_fact
 from crdt.heads import Prover, Voters, get_head, sign_head
 from crdt.items import Data, encode_item
-from crdt.replica import ProvenEntry, Replica
+from crdt.replica import EntryWithProof, Replica
 from crdt.reputation import PPM, ReputationView
 from crdt.stake import StakeView
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context
@@ -43,7 +43,7 @@ _MIB = 1 << 20
 
 
 @dataclass(slots=True)
-class Traffic:
+class SyncTraffic:
     """The traffic of one sync. `overhead` is all bytes except those of entries. `deliveries` counts
     the messages that had to arrive one after the other: two make a round trip."""
 
@@ -55,7 +55,7 @@ class Traffic:
     seconds: float = 0.0
 
 
-class Pair:
+class ReplicaPair:
     """Two replicas and the messages between them."""
 
     def __init__(self) -> None:
@@ -67,13 +67,13 @@ class Pair:
         for index, node in enumerate(self.nodes):
             node.add_peer(bytes([1 - index]))
 
-    def sync(self) -> Traffic:
+    def sync(self) -> SyncTraffic:
         """Exchange messages until both replicas have the same root hash, and return the traffic.
 
         The replicas' timers tick after each second of CPU time, or when no message is in transit.
         Raises RuntimeError after TICKS_MAX ticks.
         """
-        traffic = Traffic()
+        traffic = SyncTraffic()
         began = time.thread_time()
         flight: list[list[bytes]] = [[], []]
         while traffic.ticks < TICKS_MAX:
@@ -94,12 +94,12 @@ class Pair:
         """Let both replicas learn that they are equal, as at a node's next tick. This is not
         counted.
         """
-        uncounted = Traffic()
+        uncounted = SyncTraffic()
         flight = [self._pack(uncounted, node.tick()) for node in self.nodes]
         for index in range(2):
             self._answer(uncounted, index, flight[1 - index])
 
-    def _pack(self, traffic: Traffic, sends: Sequence[tuple[bytes, object]]) -> list[bytes]:
+    def _pack(self, traffic: SyncTraffic, sends: Sequence[tuple[bytes, object]]) -> list[bytes]:
         frames = []
         for _, message in sends:
             frame = encode_frame(message)  # type: ignore[arg-type]
@@ -110,7 +110,7 @@ class Pair:
             frames.append(frame)
         return frames
 
-    def _answer(self, traffic: Traffic, index: int, frames: Iterable[bytes]) -> list[bytes]:
+    def _answer(self, traffic: SyncTraffic, index: int, frames: Iterable[bytes]) -> list[bytes]:
         node = self.nodes[index]
         peer = bytes([1 - index])
         answers: list[bytes] = []
@@ -120,7 +120,7 @@ class Pair:
         return answers
 
 
-class Writer:
+class EntryAuthor:
     """An author of entries with one application value each."""
 
     def __init__(self, number: int) -> None:
@@ -128,22 +128,22 @@ class Writer:
         self._position = 0
         self._previous = log.GENESIS_PREVIOUS
 
-    def write(self) -> ProvenEntry:
+    def write(self) -> EntryWithProof:
         value = hashlib.sha256(self._previous).digest() * (VALUE_BYTES // 32)
         item = encode_item(Data(namespace="bench", key=f"{self._position}", value=value))
         me = self.key.public
         entry = log.append(me, self._position, self._previous, self._position, [item])
         self._position, self._previous = self._position + 1, entry.header.hash()
-        return ProvenEntry(entry, sign_head(self.key, _NETWORK, entry.header))
+        return EntryWithProof(entry, sign_head(self.key, _NETWORK, entry.header))
 
 
 def measure_data(
     authors: int, entries: int, progress: Callable[[str], None] = lambda _: None
-) -> Report:
+) -> BenchReport:
     """Sync replicas of `authors` logs with `entries` each, then measure the views."""
-    recorder = Recorder("data", {"authors": authors, "entries": entries})
-    pair = Pair()
-    writers = [Writer(number) for number in range(authors)]
+    recorder = FigureRecorder("data", {"authors": authors, "entries": entries})
+    pair = ReplicaPair()
+    writers = [EntryAuthor(number) for number in range(authors)]
     before = read_rss_bytes()
     progress("writing")
     for writer in writers:
@@ -168,7 +168,7 @@ def measure_data(
     return recorder.finish()
 
 
-def _sync_one(pair: Pair, writer: Writer) -> Traffic:
+def _sync_one(pair: ReplicaPair, writer: EntryAuthor) -> SyncTraffic:
     pair.replicas[0].merge(writer.write())
     return pair.sync()
 
@@ -182,7 +182,7 @@ def count_plain_heads(replica: Replica) -> int:
     return sum(len(encode_frame(LogHeads(replica.get_root(), 0, page))) for page in pages)
 
 
-def _record(recorder: Recorder, name: str, traffic: Traffic) -> None:
+def _record(recorder: FigureRecorder, name: str, traffic: SyncTraffic) -> None:
     recorder.add(f"{name}_bytes", "bytes", [traffic.bytes])
     recorder.add(f"{name}_overhead", "bytes", [traffic.overhead])
     recorder.add(f"{name}_messages", "messages", [traffic.messages])
@@ -191,7 +191,7 @@ def _record(recorder: Recorder, name: str, traffic: Traffic) -> None:
     recorder.add(f"{name}_seconds", "s CPU", [traffic.seconds])
 
 
-def _measure_views(recorder: Recorder, accounts: int) -> None:
+def _measure_views(recorder: FigureRecorder, accounts: int) -> None:
     """Time the views over `accounts` accounts: a settlement's effect on reputation, a snapshot of
     all scores, and the verification of a stake from its proof (certificate, path, fact, balance).
     """

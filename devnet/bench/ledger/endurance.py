@@ -15,10 +15,10 @@ from pathlib import Path
 import trio
 
 from devnet.bench.ledger.failover import wait_equal
-from devnet.bench.ledger.group import Group, open_group
+from devnet.bench.ledger.group import MemberProcesses, open_group
 from devnet.bench.ledger.member import ACCOUNT_OUTSTANDING_MAX
-from devnet.bench.ledger.member_protocol import Load, Read, Reading
-from devnet.bench.report import Recorder, Report
+from devnet.bench.ledger.member_protocol import LoadOrder, MemberReading, ReadingRequest
+from devnet.bench.report import BenchReport, FigureRecorder
 from node.problem import Problem
 
 OUTSTANDING = 256
@@ -31,10 +31,10 @@ _KIB = 1 << 10
 SLOPE_OPERATIONS = 10_000
 
 
-class Sample:
+class EnduranceSample:
     """The readings and file sizes of all members at one time."""
 
-    def __init__(self, group: Group, readings: Sequence[Reading]) -> None:
+    def __init__(self, group: MemberProcesses, readings: Sequence[MemberReading]) -> None:
         homes = [member.home for member in group.members]
         self.readings = readings
         self.operations = max(reading.operations for reading in readings)
@@ -47,17 +47,17 @@ def measure_endurance(
     operations: int,
     directory: Path | None = None,
     progress: Callable[[str], None] = lambda _: None,
-) -> Report:
+) -> BenchReport:
     """Execute `operations` and measure what `nodes` members needed. Raises Problem when nothing is
     executed for STALL_SECONDS_MAX, or a member fails."""
     settings = {"nodes": nodes, "operations": operations, "outstanding": OUTSTANDING}
-    recorder = Recorder("endurance", settings)
+    recorder = FigureRecorder("endurance", settings)
     samples, seconds = trio.run(_measure, nodes, operations, directory, progress)
     record(recorder, samples, seconds)
     return recorder.finish()
 
 
-def record(recorder: Recorder, samples: Sequence[Sample], seconds: float) -> None:
+def record(recorder: FigureRecorder, samples: Sequence[EnduranceSample], seconds: float) -> None:
     """Record the figures. A figure that changes over time gets one repetition for each reading."""
     first = samples[0]
     last = samples[-1]
@@ -108,28 +108,28 @@ def count_page_bytes(path: Path) -> int:
 
 async def _measure(
     nodes: int, operations: int, directory: Path | None, progress: Callable[[str], None]
-) -> tuple[list[Sample], float]:
+) -> tuple[list[EnduranceSample], float]:
     accounts = -(-OUTSTANDING // ACCOUNT_OUTSTANDING_MAX)
     progress(f"starting {nodes} nodes")
     async with open_group(nodes, accounts, directory) as group:
-        samples = [Sample(group, await group.read())]
+        samples = [EnduranceSample(group, await group.read())]
         began_s = trio.current_time()
-        await group.loaded.ask(Load(OUTSTANDING))
+        await group.loaded.ask(LoadOrder(OUTSTANDING))
         for number in range(1, READINGS + 1):
             await _wait_executed(group, samples[0].operations + operations * number // READINGS)
-            samples.append(Sample(group, await group.read()))
+            samples.append(EnduranceSample(group, await group.read()))
             progress(f"{samples[-1].operations} operations")
         seconds = trio.current_time() - began_s
-        await group.loaded.ask(Load(0))
+        await group.loaded.ask(LoadOrder(0))
         await wait_equal(group)
     return samples, seconds
 
 
-async def _wait_executed(group: Group, wanted: int) -> None:
+async def _wait_executed(group: MemberProcesses, wanted: int) -> None:
     executed = -1
     moved_s = trio.current_time()
     while executed < wanted:
-        reading = await group.loaded.ask(Read())
+        reading = await group.loaded.ask(ReadingRequest())
         if reading.operations > executed:
             executed = reading.operations
             moved_s = trio.current_time()

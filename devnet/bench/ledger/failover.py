@@ -13,9 +13,9 @@ from pathlib import Path
 
 import trio
 
-from devnet.bench.ledger.group import Group, MemberProcess, open_group
-from devnet.bench.ledger.member_protocol import Event, Load, Read, Reading
-from devnet.bench.report import Recorder, Report
+from devnet.bench.ledger.group import MemberProcess, MemberProcesses, open_group
+from devnet.bench.ledger.member_protocol import Event, LoadOrder, MemberReading, ReadingRequest
+from devnet.bench.report import BenchReport, FigureRecorder
 from node.problem import Problem
 
 OUTSTANDING = 8
@@ -38,11 +38,11 @@ def measure_failover(
     directory: Path | None = None,
     progress: Callable[[str], None] = lambda _: None,
     rest_seconds: float = REST_SECONDS,
-) -> Report:
+) -> BenchReport:
     """Kill the primary of `nodes` members `kills` times, with `rest_seconds` of load before each.
     Raises Problem when nothing is executed within RECOVERY_SECONDS_MAX, or members disagree."""
     settings = {"nodes": nodes, "kills": kills, "outstanding": OUTSTANDING}
-    recorder = Recorder("failover", settings)
+    recorder = FigureRecorder("failover", settings)
     for name, found in trio.run(_measure, nodes, kills, directory, progress, rest_seconds).items():
         recorder.add(name, "ms", found)
         if name == "recovery":
@@ -67,28 +67,28 @@ async def _measure(
     return samples
 
 
-async def _kill_primary(group: Group, rest_seconds: float) -> dict[str, float]:
+async def _kill_primary(group: MemberProcesses, rest_seconds: float) -> dict[str, float]:
     """Kill and restart the primary once; return the failover's phases in milliseconds."""
-    view = (await group.members[0].ask(Read())).view
+    view = (await group.members[0].ask(ReadingRequest())).view
     primary = view % len(group.members)
     loaded = group.members[(primary + 2) % len(group.members)]
-    await loaded.ask(Load(OUTSTANDING))
+    await loaded.ask(LoadOrder(OUTSTANDING))
     position = max(reading.position for reading in await group.read())
     await _wait(group, lambda found: min(r.position for r in found) > position + SETTLE_BATCHES)
     await trio.sleep(rest_seconds)
-    before = await loaded.ask(Read())
+    before = await loaded.ask(ReadingRequest())
     killed_s = time.monotonic()
     await group.members[primary].kill()
     events, executed_s = await _watch_recovery(loaded, view, before.operations + 2 * OUTSTANDING)
     phases = evaluate(killed_s, executed_s, events, group.members[primary].home.load_peer_id())
     # Keep a little load: the restarted member asks for the new view only while it waits for a
     # batch.
-    await loaded.ask(Load(1))
+    await loaded.ask(LoadOrder(1))
     await group.restart(primary)
     others = len(group.members) - 1
     await _wait(group, lambda found: min(reading.connected for reading in found) >= others)
     await _wait(group, lambda found: len({reading.view for reading in found}) == 1)
-    await loaded.ask(Load(0))
+    await loaded.ask(LoadOrder(0))
     await wait_equal(group)
     return phases
 
@@ -104,7 +104,7 @@ async def _watch_recovery(
     gap_s = (0.0, 0.0)
     with trio.move_on_after(RECOVERY_SECONDS_MAX):
         while True:
-            reading = await member.ask(Read())
+            reading = await member.ask(ReadingRequest())
             events += reading.events
             gap_s = max(gap_s, reading.longest_gap_s, key=lambda gap: gap[1] - gap[0])
             if reading.view > view and reading.operations >= operations:
@@ -129,7 +129,7 @@ def evaluate(
     return phases
 
 
-async def wait_equal(group: Group) -> None:
+async def wait_equal(group: MemberProcesses) -> None:
     """Wait until all members are at the same log position and have the same primary (view).
 
     Raises Problem if their logs differ.
@@ -139,7 +139,9 @@ async def wait_equal(group: Group) -> None:
         raise Problem("bench-diverged", f"different logs up to position {found[0].position}")
 
 
-async def _wait(group: Group, is_done: Callable[[list[Reading]], bool]) -> list[Reading]:
+async def _wait(
+    group: MemberProcesses, is_done: Callable[[list[MemberReading]], bool]
+) -> list[MemberReading]:
     with trio.move_on_after(RECOVERY_SECONDS_MAX):
         while not is_done(found := await group.read()):
             await trio.sleep(POLL_SECONDS)

@@ -11,7 +11,14 @@ import msgspec
 import trio
 
 from devnet.bench.ledger.member import make_client_key
-from devnet.bench.ledger.member_protocol import Command, Load, Meet, Read, Reading, Ready
+from devnet.bench.ledger.member_protocol import (
+    Command,
+    LoadOrder,
+    Meet,
+    MemberReading,
+    MemberReady,
+    ReadingRequest,
+)
 from devnet.founding import found, generate_keys, write_home
 from node.home.folder import Home
 from node.machine.installation import make_command
@@ -34,7 +41,7 @@ class MemberProcess:
         self.started_at_s = started_at_s
         self._buffer = bytearray()
 
-    async def receive[Answer: (Ready, Reading)](
+    async def receive[Answer: (MemberReady, MemberReading)](
         self, kind: type[Answer], seconds: float = ANSWER_SECONDS_MAX
     ) -> Answer:
         """Read the process's next line as `kind`. Raises Problem if it has ended or is late."""
@@ -51,13 +58,13 @@ class MemberProcess:
         self._buffer = bytearray(rest)
         return msgspec.json.decode(line, type=kind)
 
-    async def ask(self, command: Command) -> Reading:
+    async def ask(self, command: Command) -> MemberReading:
         assert self._process.stdin is not None
         try:
             await self._process.stdin.send_all(msgspec.json.encode(command) + b"\n")
         except trio.BrokenResourceError:
             raise self._make_problem() from None
-        return await self.receive(Reading)
+        return await self.receive(MemberReading)
 
     async def stop(self) -> None:
         """End the process, and kill it if it does not end in time."""
@@ -87,7 +94,7 @@ class MemberProcess:
         return Problem("bench-member", f"a node of the benchmark failed: {detail}")
 
 
-class Group:
+class MemberProcesses:
     """The member processes, in the committee's order: the first is the initial primary."""
 
     def __init__(self, members: list[MemberProcess], addresses: dict[str, str]) -> None:
@@ -97,26 +104,28 @@ class Group:
         self.loaded = members[-1]
         """The member that generates the load: a backup (not the primary), if there is one."""
 
-    async def ask_all(self, command: Command) -> list[Reading]:
+    async def ask_all(self, command: Command) -> list[MemberReading]:
         return [await member.ask(command) for member in self.members]
 
-    async def read(self) -> list[Reading]:
-        return await self.ask_all(Read())
+    async def read(self) -> list[MemberReading]:
+        return await self.ask_all(ReadingRequest())
 
     async def restart(self, index: int, *flags: str) -> MemberProcess:
         """Start a member that was killed, and connect it to the others as soon as it listens."""
         member = self.members[index] = await _start(self.members[index].home, *flags)
-        ready = await member.receive(Ready, START_SECONDS_MAX)
+        ready = await member.receive(MemberReady, START_SECONDS_MAX)
         self.addresses[ready.peer] = ready.address
         await member.ask(Meet(self.addresses))
         return member
 
     async def set_load(self, outstanding: int, bundle: int = 1, together: bool = False) -> None:
-        await self.loaded.ask(Load(outstanding, bundle, together))
+        await self.loaded.ask(LoadOrder(outstanding, bundle, together))
 
 
 @asynccontextmanager
-async def open_group(nodes: int, accounts: int, directory: Path | None) -> AsyncIterator[Group]:
+async def open_group(
+    nodes: int, accounts: int, directory: Path | None
+) -> AsyncIterator[MemberProcesses]:
     """Run a committee of `nodes` connected members until the block ends.
 
     Its genesis also funds `accounts` accounts, from which the load is generated.
@@ -131,7 +140,7 @@ async def open_group(nodes: int, accounts: int, directory: Path | None) -> Async
                 write_home(home, key, genesis)
                 members.append(await _start(home))
             addresses = await _introduce(members)
-            yield Group(members, addresses)
+            yield MemberProcesses(members, addresses)
         finally:
             for member in members:
                 await member.stop()
@@ -149,13 +158,13 @@ async def _start(home: Home, *flags: str) -> MemberProcess:
 
 async def _introduce(members: Sequence[MemberProcess]) -> dict[str, str]:
     """Connect all members to each other; returns their addresses by PeerId."""
-    ready = [await member.receive(Ready, START_SECONDS_MAX) for member in members]
+    ready = [await member.receive(MemberReady, START_SECONDS_MAX) for member in members]
     meet = Meet({item.peer: item.address for item in ready})
     for member in members:
         await member.ask(meet)
     with trio.move_on_after(START_SECONDS_MAX):
         for member in members:
-            while (await member.ask(Read())).connected < len(members) - 1:
+            while (await member.ask(ReadingRequest())).connected < len(members) - 1:
                 await trio.sleep(0.05)
         return meet.addresses
     raise Problem("bench-links", f"{len(members)} nodes were not linked in {START_SECONDS_MAX} s")

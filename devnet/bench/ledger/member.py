@@ -25,24 +25,23 @@ from devnet.bench.ledger.member_protocol import (
     EVENTS_MAX,
     Command,
     Event,
-    Load,
+    LoadOrder,
     Meet,
-    Reading,
-    Ready,
+    MemberReading,
+    MemberReady,
 )
 from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import U63_MAX
-from node.home.config import Config
-from node.home.config import Network as NetworkSection
+from node.home.config import Config, NetworkConfig
 from node.home.folder import Home
 from node.machine.memory import read_rss_bytes
-from node.node import Node, open_node
+from node.node import RunningNode, open_node
 from node.pbft.account import Account
-from node.pbft.payer import Payer
+from node.pbft.payer import TransferBatcher
 from protocols.ledger.operations.operation import AnyBody, Transfer
 from protocols.ledger.operations.payments import PayAll, Payment
 from protocols.pbft.submitter import Submitter
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 ACCOUNT_OUTSTANDING_MAX = 32
 """The most pending operations of one account.
@@ -63,10 +62,10 @@ class Generator:
     """Keeps operations pending, and counts the executed ones as a listener of the consensus
     driver."""
 
-    def __init__(self, node: Node, nursery: trio.Nursery) -> None:
+    def __init__(self, node: RunningNode, nursery: trio.Nursery) -> None:
         self._node = node
         self._nursery = nursery
-        self._accounts: list[tuple[Account, Payer]] = []
+        self._accounts: list[tuple[Account, TransferBatcher]] = []
         self._together = False
         self._scope: trio.CancelScope | None = None
         self._ended = trio.Event()
@@ -75,7 +74,7 @@ class Generator:
         self.batches = self.operations = self.transfers = 0
         node.driver.add_listener(node.main.id, self)
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         self.batches += 1
         self.operations += sum(map(_count_payments, executed.facts))
 
@@ -108,7 +107,9 @@ class Generator:
                 nursery.start_soon(self._repeat, *self._accounts[number % needed], scope)
         ended.set()
 
-    async def _repeat(self, account: Account, payer: Payer, scope: trio.CancelScope) -> None:
+    async def _repeat(
+        self, account: Account, payer: TransferBatcher, scope: trio.CancelScope
+    ) -> None:
         """Submit one operation after another until `scope` is cancelled; the last is still
         awaited.
         """
@@ -129,7 +130,7 @@ class Generator:
         account = Account(node.driver, main.seat, Submitter(main.committee, key, next_nonce))
         node.driver.add_listener(main.id, account)
         self._nursery.start_soon(account.run)
-        payer = Payer(account)
+        payer = TransferBatcher(account)
         self._nursery.start_soon(payer.run)
         self._accounts.append((account, payer))
 
@@ -146,11 +147,11 @@ def _count_payments(fact: Fact) -> int:
     return type(fact) is Paid
 
 
-class Watcher:
+class MemberWatcher:
     """Records lost connections, view changes, and the longest time without an executed
     operation."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: RunningNode) -> None:
         self._events: deque[Event] = deque(maxlen=EVENTS_MAX)
         self._last_s = time.monotonic()
         self._gap_s = (self._last_s, self._last_s)
@@ -169,7 +170,7 @@ class Watcher:
         name: Literal["view_left", "view_begun"] = "view_begun" if is_active else "view_left"
         self._events.append(Event(name, time.monotonic(), str(view)))
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if executed.operations:
             now_s = time.monotonic()
             if now_s - self._last_s > self._gap_s[1] - self._gap_s[0]:
@@ -190,13 +191,13 @@ class Watcher:
         return taken
 
 
-def read(node: Node, generator: Generator, watcher: Watcher) -> Reading:
+def read(node: RunningNode, generator: Generator, watcher: MemberWatcher) -> MemberReading:
     """The current reading of this process."""
     links = node.transport.links()
     gap_s, events = watcher.take()
     latencies = sorted(generator.latencies_ms)
     generator.latencies_ms = []
-    return Reading(
+    return MemberReading(
         at_s=time.monotonic(),
         cpu_s=time.process_time(),
         rss_bytes=read_rss_bytes(),
@@ -218,7 +219,7 @@ def read(node: Node, generator: Generator, watcher: Watcher) -> Reading:
     )
 
 
-def count_queues(node: Node) -> dict[str, int]:
+def count_queues(node: RunningNode) -> dict[str, int]:
     """The length of each of the node's queues, by name. `slots` are kept until a checkpoint."""
     core = node.main.seat.core
     return {
@@ -231,7 +232,7 @@ def count_queues(node: Node) -> dict[str, int]:
 
 async def _run(path: Path, *, batches_only: bool) -> None:
     home = Home(path)
-    config = Config(network=NetworkSection(listen=("/ip4/127.0.0.1/tcp/0",)))
+    config = Config(network=NetworkConfig(listen=("/ip4/127.0.0.1/tcp/0",)))
     async with (
         open_node(home, config, home.load_key(), home.load_genesis()) as node,
         trio.open_nursery() as nursery,
@@ -239,9 +240,9 @@ async def _run(path: Path, *, batches_only: bool) -> None:
         if batches_only:
             node.main.seat.catch_up.transfer_batches_min = U63_MAX
         generator = Generator(node, nursery)
-        watcher = Watcher(node)
+        watcher = MemberWatcher(node)
         address = node.transport.listen_addresses()[0]
-        _say(Ready(compute_peer_id(node.key.public), address))
+        _say(MemberReady(compute_peer_id(node.key.public), address))
         async for line in _read_lines():
             command = msgspec.json.decode(line, type=Command)
             match command:
@@ -250,7 +251,7 @@ async def _run(path: Path, *, batches_only: bool) -> None:
                     # the node's next update of its peers would replace them.
                     node.config.network.peers.update(command.addresses)
                     node.update_peers()
-                case Load():
+                case LoadOrder():
                     await generator.set_load(command.outstanding, command.bundle, command.together)
             _say(read(node, generator, watcher))
         nursery.cancel_scope.cancel()

@@ -19,7 +19,7 @@ class Event(msgspec.Struct, frozen=True):
     """The PeerId of the lost peer, or the view's number."""
 
 
-class Ready(msgspec.Struct, frozen=True, tag="ready"):
+class MemberReady(msgspec.Struct, frozen=True, tag="ready"):
     """The member's first message: its node is running, and listens at `address`."""
 
     peer: str
@@ -32,7 +32,7 @@ class Meet(msgspec.Struct, frozen=True, tag="meet"):
     addresses: dict[str, str]
 
 
-class Load(msgspec.Struct, frozen=True, tag="load"):
+class LoadOrder(msgspec.Struct, frozen=True, tag="load"):
     """Tells the member to keep `outstanding` operations pending from now on.
 
     A value of 0 ends the load, and waits for the pending operations. Each operation makes `bundle`
@@ -45,11 +45,11 @@ class Load(msgspec.Struct, frozen=True, tag="load"):
     together: bool = False
 
 
-class Read(msgspec.Struct, frozen=True, tag="read"):
-    """Asks the member for a `Reading`."""
+class ReadingRequest(msgspec.Struct, frozen=True, tag="read"):
+    """Asks the member for a `MemberReading`."""
 
 
-class Reading(msgspec.Struct, frozen=True, tag="reading", kw_only=True):
+class MemberReading(msgspec.Struct, frozen=True, tag="reading", kw_only=True):
     """A member's reply to every command: its counters since it started."""
 
     at_s: float
@@ -84,4 +84,4 @@ class Reading(msgspec.Struct, frozen=True, tag="reading", kw_only=True):
     """
 
 
-Command = Meet | Load | Read
+Command = Meet | LoadOrder | ReadingRequest

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import trio
 
-from devnet.bench.ledger.group import Group, open_group
+from devnet.bench.ledger.group import MemberProcesses, open_group
 from devnet.bench.ledger.member import ACCOUNT_OUTSTANDING_MAX, BATCHES_ONLY
-from devnet.bench.ledger.member_protocol import Read, Reading
-from devnet.bench.report import Recorder, Report, Setting
+from devnet.bench.ledger.member_protocol import MemberReading, ReadingRequest
+from devnet.bench.report import BenchReport, FigureRecorder, Setting
 from node.problem import Problem
 
 WAYS: dict[str, tuple[str, ...]] = {"usual": (), "batches": (BATCHES_ONLY,)}
@@ -34,7 +34,7 @@ def measure_recovery(
     nodes: int,
     directory: Path | None = None,
     progress: Callable[[str], None] = lambda _: None,
-) -> Report:
+) -> BenchReport:
     """Measure catching up with `operations`, both as usual and by fetching batches only.
 
     Raises Problem when a node fails, or does not recover within RECOVER_SECONDS_MAX.
@@ -44,7 +44,7 @@ def measure_recovery(
         "operations": operations,
         "outstanding": outstanding,
     }
-    recorder = Recorder("recovery", settings)
+    recorder = FigureRecorder("recovery", settings)
     samples = trio.run(_measure, operations, outstanding, nodes, directory, progress)
     for (name, unit), values in samples.items():
         recorder.add(name, unit, values)
@@ -63,7 +63,7 @@ async def _measure(
     progress(f"starting {nodes} nodes")
     async with open_group(nodes, accounts, directory) as group:
         for way, flags in WAYS.items():
-            before = await group.loaded.ask(Read())
+            before = await group.loaded.ask(ReadingRequest())
             await group.members[VICTIM].kill()
             progress(f"{way}: ordering {operations} operations while a member is down")
             after = await _order(group, operations, outstanding)
@@ -75,27 +75,27 @@ async def _measure(
     return samples
 
 
-async def _order(group: Group, operations: int, outstanding: int) -> Reading:
+async def _order(group: MemberProcesses, operations: int, outstanding: int) -> MemberReading:
     """Execute `operations` more operations; then stop the load, and return the reading of the
     member that generated it.
     """
-    start = await group.loaded.ask(Read())
+    start = await group.loaded.ask(ReadingRequest())
     await group.set_load(outstanding)
     with trio.move_on_after(ORDER_SECONDS_MAX):
-        while (await group.loaded.ask(Read())).operations < start.operations + operations:
+        while (await group.loaded.ask(ReadingRequest())).operations < start.operations + operations:
             await trio.sleep(POLL_SECONDS)
         await group.set_load(0)
-        return await group.loaded.ask(Read())
+        return await group.loaded.ask(ReadingRequest())
     raise Problem("bench-recovery", f"{operations} operations took over {ORDER_SECONDS_MAX:.0f} s")
 
 
 async def _recover(
-    group: Group, position: int, flags: tuple[str, ...]
+    group: MemberProcesses, position: int, flags: tuple[str, ...]
 ) -> dict[tuple[str, str], float]:
     member = await group.restart(VICTIM, *flags)
-    first = reading = await member.ask(Read())
+    first = reading = await member.ask(ReadingRequest())
     with trio.move_on_after(RECOVER_SECONDS_MAX):
-        while (reading := await member.ask(Read())).position < position:
+        while (reading := await member.ask(ReadingRequest())).position < position:
             await trio.sleep(POLL_SECONDS)
     if reading.position < position:
         raise Problem("bench-recovery", f"it stands at {reading.position} instead of {position}")

@@ -14,11 +14,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from devnet import manifest
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.manifest import NodePlan
 from devnet.orchestrator import compute_budget
 from devnet.processes import stop_all
-from devnet.soak.town import Node, make_process, wait_ready
+from devnet.soak.town import SoakNode, make_process, wait_ready
 from node import file_stats
 from node.client.client import NodeClient, connect
 from node.problem import Problem
@@ -34,10 +34,10 @@ REST_S = 3.0
 RETRY_S = 0.02
 
 
-class Payer:
+class RollingPayer:
     """Pays a credit to the next member, again and again, through its own node."""
 
-    def __init__(self, node: Node, to: str) -> None:
+    def __init__(self, node: SoakNode, to: str) -> None:
         self.done_s: list[float] = []
         """When each payment was executed."""
         self._node = node
@@ -63,19 +63,20 @@ class Payer:
 
 def measure_rolling(
     rounds: int, directory: Path | None = None, progress: Callable[[str], None] = lambda _: None
-) -> Report:
+) -> BenchReport:
     """Restart every member `rounds` times. Raises Problem when a node fails or a task is lost."""
-    recorder = Recorder("upgrade", {"nodes": NODES, "rounds": rounds, "tasks": TASKS})
+    recorder = FigureRecorder("upgrade", {"nodes": NODES, "rounds": rounds, "tasks": TASKS})
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
         plan = manifest.create(Path(folder), NODES, (), None)
         nodes = [_make_node(Path(folder), each) for each in plan.nodes]
-        payers: list[Payer] = []
+        payers: list[RollingPayer] = []
         try:
             for node in nodes:
                 node.process.start()
             wait_ready(nodes, NODES)
             payers += [
-                Payer(a, b.peer_id) for a, b in zip(nodes, nodes[1:] + nodes[:1], strict=True)
+                RollingPayer(a, b.peer_id)
+                for a, b in zip(nodes, nodes[1:] + nodes[:1], strict=True)
             ]
             time.sleep(REST_S)
             spans: list[tuple[float, float]] = []
@@ -108,9 +109,9 @@ def find_gap(done_s: Sequence[float], start_s: float, end_s: float) -> float:
     return max((b - a for a, b in pairs if b >= start_s and a <= end_s), default=end_s - start_s)
 
 
-def _make_node(folder: Path, plan: NodePlan) -> Node:
+def _make_node(folder: Path, plan: NodePlan) -> SoakNode:
     home = manifest.get_home(folder, plan)
-    return Node(plan.name, home, plan.peer_id, make_process(home))
+    return SoakNode(plan.name, home, plan.peer_id, make_process(home))
 
 
 def _request_tasks(client: NodeClient) -> tuple[str, ...]:
@@ -119,7 +120,7 @@ def _request_tasks(client: NodeClient) -> tuple[str, ...]:
     return client.submit_tasks([wanted] * TASKS, compute_budget(len(text)), DURATION_MS).tasks
 
 
-def _restart(node: Node) -> tuple[float, float]:
+def _restart(node: SoakNode) -> tuple[float, float]:
     """Restart a node; return the times when it was told to stop, and when it was ready again."""
     start_s = time.monotonic()
     stop_all([node.process])

@@ -15,14 +15,14 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from devnet import manifest
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import read_cpu_ms
 from devnet.manifest import NodePlan
 from devnet.orchestrator import compute_budget
 from devnet.processes import stop_all
 from devnet.soak import growth
 from devnet.soak.changes import type_command
-from devnet.soak.town import Node, make_process, wait_ready
+from devnet.soak.town import SoakNode, make_process, wait_ready
 from econode.machine.syncing import write_atomic
 from node import file_stats
 from node.client.client import NodeClient, connect
@@ -53,16 +53,16 @@ def measure_year(
     minutes: float,
     directory: Path | None = None,
     progress: Callable[[str], None] = lambda _: None,
-) -> Report:
+) -> BenchReport:
     """Run `tasks` tasks over `days` simulated days; the clocks jump `jump` days at a time.
 
     The run ends early after `minutes` of real time. Raises Problem when a node fails, tasks do not
     end, nobody can pay any more, or a ledger is invalid.
     """
     settings = {"nodes": NODES, "tasks": tasks, "days": days, "jump": jump, "minutes": minutes}
-    recorder = Recorder("year", settings)
+    recorder = FigureRecorder("year", settings)
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
-        year = Year(Path(folder), jump)
+        year = YearBench(Path(folder), jump)
         with year.run():
             year.live(tasks, -(-days // jump), 60 * minutes, progress)
         progress("proving every ledger")
@@ -72,7 +72,7 @@ def measure_year(
     return recorder.finish()
 
 
-class Year:
+class YearBench:
     """The benchmark's network, and the readings of its disk use and credits over time."""
 
     def __init__(self, folder: Path, jump: int) -> None:
@@ -86,16 +86,16 @@ class Year:
         self._done = 0
         self._failed: set[str] = set()
         self._seconds = self._cpu_ms = 0.0
-        self._readings: list[list[growth.Reading]] = []
+        self._readings: list[list[growth.ResourceReading]] = []
         self._databases: list[int] = []
         """Bytes of the largest ledger.sqlite3 at each reading, without its write-ahead log, whose
         size is bounded and which is reused."""
         self._credits: list[Stake] = []
 
-    def _make_node(self, folder: Path, plan: NodePlan) -> Node:
+    def _make_node(self, folder: Path, plan: NodePlan) -> SoakNode:
         home = manifest.get_home(folder, plan)
         process = make_process(home, {CLOCK_FILE_VARIABLE: str(self._clock)})
-        return Node(plan.name, home, plan.peer_id, process)
+        return SoakNode(plan.name, home, plan.peer_id, process)
 
     @contextmanager
     def run(self) -> Iterator[None]:
@@ -202,7 +202,7 @@ class Year:
         self._databases.append(max(node.home.ledger_path.stat().st_size for node in self.nodes))
         self._credits.append(self._clients[0].stake())
 
-    def record(self, recorder: Recorder) -> None:
+    def record(self, recorder: FigureRecorder) -> None:
         """Record the figures. One that changes over time gets one repetition for each reading."""
         recorder.add("tasks", "ended", [self._done])
         recorder.add("failed", "tasks", [len(self._failed)])
@@ -218,7 +218,7 @@ class Year:
         poorest = [min(each.free for each in now.accounts) for now in self._credits]
         recorder.add("poorest", "free credits", poorest)
 
-    def _record_size(self, recorder: Recorder, name: str, largest: list[int]) -> None:
+    def _record_size(self, recorder: FigureRecorder, name: str, largest: list[int]) -> None:
         recorder.add(name, "MiB, largest", [size / _MIB for size in largest])
         recorder.add(f"{name}_late_growth", "ratio", [compare_thirds(largest)])
 

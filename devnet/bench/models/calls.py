@@ -23,7 +23,7 @@ from devnet.bench.isolation import measure_isolated
 from devnet.bench.jobs.batch import NAMES, SELLERS
 from devnet.bench.jobs.lab import POLL_S, Lab, open_lab
 from devnet.bench.models import model_servers
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from econode.node import Node
 from node.commands.common import open_client
 from node.home.folder import Home
@@ -41,7 +41,7 @@ _OPERATIONS = "econode_operations_executed_total{"
 
 def measure_calls(
     calls: int, prompts: int, is_real: bool, directory: Path | None, progress: Callable[[str], None]
-) -> Report:
+) -> BenchReport:
     """Run the benchmark; with `is_real` on llama.cpp instead of a scripted model. Raises
     Problem."""
     progress(f"{prompts} prompts each way, {calls} chats, and {calls // 5} echoes")
@@ -51,14 +51,14 @@ def measure_calls(
     return _measure(*arguments)
 
 
-def _measure(calls: int, prompts: int, is_real: bool, directory: str) -> Report:
+def _measure(calls: int, prompts: int, is_real: bool, directory: str) -> BenchReport:
     command = model_servers.choose_model_command(is_real=is_real)
     proxy = shutil.which("litellm")
     settings = {
         "model": "llama.cpp" if is_real else "a scripted server",
         "litellm": "measured" if proxy else "skipped: not on PATH",
     }
-    recorder = Recorder("calls", {"calls": calls, "prompts": prompts, **settings})
+    recorder = FigureRecorder("calls", {"calls": calls, "prompts": prompts, **settings})
     with open_lab(NAMES, Path(directory)) as lab:
         with ExitStack() as servers:
             direct = servers.enter_context(model_servers.open_model(command, lab.folder))
@@ -76,7 +76,7 @@ def _measure(calls: int, prompts: int, is_real: bool, directory: str) -> Report:
     return recorder.finish()
 
 
-def _compare(clients: dict[str, httpx.Client], prompts: int, recorder: Recorder) -> None:
+def _compare(clients: dict[str, httpx.Client], prompts: int, recorder: FigureRecorder) -> None:
     """Time the first token through each client. The clients take turns in a rotating order, so that
     load and caches affect them alike.
     """
@@ -111,7 +111,7 @@ def time_first_token(client: httpx.Client, messages: object = _MESSAGES, tokens:
     return 1_000 * times[0]
 
 
-def _count_chats(lab: Lab, client: httpx.Client, calls: int, recorder: Recorder) -> None:
+def _count_chats(lab: Lab, client: httpx.Client, calls: int, recorder: FigureRecorder) -> None:
     """Measure the chats' rate, cost and ledger operations. These are the buyer's first calls, so
     the operations include the opening of its tab."""
     body = {"model": model_servers.MODEL, "messages": _MESSAGES}
@@ -133,7 +133,7 @@ def _count_chats(lab: Lab, client: httpx.Client, calls: int, recorder: Recorder)
     recorder.add("the sums differ by", "credits", [round(max(sums) - min(sums), 6)])
 
 
-def _measure_echo(node: Node, calls: int, recorder: Recorder) -> None:
+def _measure_echo(node: Node, calls: int, recorder: FigureRecorder) -> None:
     """Time an echo as single tasks, as single calls and as calls from several threads, in turns."""
 
     def echo(way: Callable[[str, bytes], bytes], number: int) -> float:

@@ -19,7 +19,7 @@ from statistics import fmean, quantiles
 from typing import Any
 
 from devnet.bench.jobs.lab import Lab, open_lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from econode.node import BlockingMemory, Node
 from node.problem import Problem
 
@@ -33,7 +33,7 @@ _Spaces = list[BlockingMemory]
 
 def measure_memory(
     data: Path, notes: int, sets_max: int | None, directory: Path | None, model: str | None = None
-) -> Report:
+) -> BenchReport:
     """Run the benchmark on the file `data`, which has `sets` of `notes` and `questions`.
 
     docs/reference/memory.md has its format. The member who searches installs the embedding `model`.
@@ -45,7 +45,9 @@ def measure_memory(
     except (OSError, ValueError, LookupError, TypeError) as error:
         detail = f"expected JSON with `sets` of notes and questions: {error!r}"
         raise Problem("bench-memory", detail, where=str(data)) from None
-    recorder = Recorder("memory", {"data": data.name, "notes": notes, "model": model or "none"})
+    recorder = FigureRecorder(
+        "memory", {"data": data.name, "notes": notes, "model": model or "none"}
+    )
     with open_lab(_NAMES, directory) as lab, ExitStack() as stack:
         nodes = [stack.enter_context(lab.connect(name)) for name in _NAMES]
         if model is not None:
@@ -110,7 +112,7 @@ def _write_by_speakers(spaces: _Spaces, notes: list[dict[str, str]]) -> dict[str
     return names
 
 
-def _time_listings(lab: Lab, node: Node, notes: int, recorder: Recorder) -> None:
+def _time_listings(lab: Lab, node: Node, notes: int, recorder: FigureRecorder) -> None:
     """Time the requests behind LangGraph's `search(limit=1)` and `list_namespaces(limit=1)`."""
 
     def list_first() -> None:
@@ -131,7 +133,7 @@ def _ask(space: BlockingMemory, questions: Iterable[Any], names: dict[str, str])
 
 
 def _plant(
-    lab: Lab, spaces: _Spaces, questions: list[Any], names: dict[str, str], recorder: Recorder
+    lab: Lab, spaces: _Spaces, questions: list[Any], names: dict[str, str], recorder: FigureRecorder
 ) -> None:
     """Make the space public, and let an untrusted writer plant notes that repeat the questions.
 
@@ -149,7 +151,7 @@ def _plant(
     recorder.add("after closing their author", "", [fmean(_ask(spaces[1], questions, names))])
 
 
-def _fill(lab: Lab, spaces: _Spaces, sets: list[Any], notes: int, recorder: Recorder) -> None:
+def _fill(lab: Lab, spaces: _Spaces, sets: list[Any], notes: int, recorder: FigureRecorder) -> None:
     keeper, member, _, newcomer = spaces
     lab.type(_NAMES[0], "space", "set", "large", "--notes", str(2 * notes), "--mib", "4096")
     drafts = (_draft(x, i) for i, each in enumerate(cycle(sets)) for x in each["notes"])

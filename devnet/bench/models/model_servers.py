@@ -29,7 +29,7 @@ _OFFLINE = {"LITELLM_LOCAL_MODEL_COST_MAP": "True", "LITELLM_TELEMETRY": "False"
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class ServerEndpoint:
     """The URL and API key of an OpenAI-compatible server."""
 
     url: str
@@ -62,15 +62,15 @@ def choose_model_command(*, is_real: bool) -> list[str]:
     ]
 
 
-def open_model(command: Sequence[str], folder: Path) -> AbstractContextManager[Endpoint]:
+def open_model(command: Sequence[str], folder: Path) -> AbstractContextManager[ServerEndpoint]:
     """Run a command of `choose_model_command`. Raises Problem."""
     key = secrets.token_hex()
     return _open_server("model", [*command, key], key, folder, {})
 
 
 def open_litellm(
-    program: str, model: Endpoint, folder: Path, *others: Endpoint
-) -> AbstractContextManager[Endpoint]:
+    program: str, model: ServerEndpoint, folder: Path, *others: ServerEndpoint
+) -> AbstractContextManager[ServerEndpoint]:
     """Run LiteLLM's proxy in front of the model, with one key and no database. With `others`, it
     routes to the least busy. Raises Problem."""
     key = f"sk-{secrets.token_hex()}"
@@ -87,7 +87,7 @@ def open_litellm(
     return _open_server("litellm", command, key, folder, _OFFLINE)
 
 
-def sell_model(lab: Lab, seller: str, model: Endpoint) -> Endpoint:
+def sell_model(lab: Lab, seller: str, model: ServerEndpoint) -> ServerEndpoint:
     """Have the node `seller` sell the model, and return the buyer's endpoint for it.
 
     Raises Problem.
@@ -100,30 +100,30 @@ def sell_model(lab: Lab, seller: str, model: Endpoint) -> Endpoint:
     return endpoint
 
 
-def make_token(lab: Lab, node: str, name: str) -> Endpoint:
+def make_token(lab: Lab, node: str, name: str) -> ServerEndpoint:
     made = lab.type(node, "token", "new", name, "--may", "models", "--spend", "500/day")
     with open_client(lab.folder / node) as client:
-        return Endpoint(f"{client.info.api_url}/openai/v1", made["secret"])
+        return ServerEndpoint(f"{client.info.api_url}/openai/v1", made["secret"])
 
 
 @contextmanager
 def _open_server(
     name: str, command: Sequence[str], key: str, folder: Path, environment: Mapping[str, str]
-) -> Iterator[Endpoint]:
+) -> Iterator[ServerEndpoint]:
     (port,) = choose_ports(1)
     process = NodeProcess(
         name, [*command, "--port", str(port)], folder / f"{name}.log", environment
     )
     process.start()
     try:
-        endpoint = Endpoint(f"http://127.0.0.1:{port}/v1", key)
+        endpoint = ServerEndpoint(f"http://127.0.0.1:{port}/v1", key)
         _wait_listed(endpoint, process)
         yield endpoint
     finally:
         stop_all([process])
 
 
-def _wait_listed(endpoint: Endpoint, process: NodeProcess) -> None:
+def _wait_listed(endpoint: ServerEndpoint, process: NodeProcess) -> None:
     deadline_s = time.monotonic() + START_S_MAX
     with endpoint.connect() as client:
         while process.is_running() and time.monotonic() < deadline_s:

@@ -19,8 +19,8 @@ from devnet.bench.isolation import measure_isolated
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.models import model_servers
 from devnet.bench.models.calls import time_first_token
-from devnet.bench.models.model_servers import MODEL, Endpoint
-from devnet.bench.report import Recorder, Report
+from devnet.bench.models.model_servers import MODEL, ServerEndpoint
+from devnet.bench.report import BenchReport, FigureRecorder
 from econode.node import Node
 from node.models.discovery import KEY_VARIABLE
 
@@ -44,17 +44,17 @@ _LOAD = 0.7
 _WARM_UP = 20
 
 
-def measure_routing(requests: int, seed: int) -> Report:
+def measure_routing(requests: int, seed: int) -> BenchReport:
     """Raises Problem."""
     if shutil.which("litellm"):  # LiteLLM would contact other hosts: cut off the network
         return measure_isolated("bench-routing", _measure, requests, seed)
     return _measure(requests, seed)
 
 
-def _measure(requests: int, seed: int) -> Report:
+def _measure(requests: int, seed: int) -> BenchReport:
     proxy = shutil.which("litellm")
     peer = "measured" if proxy else "skipped: not on PATH"
-    recorder = Recorder("routing", {"requests": requests, "seed": seed, "litellm": peer})
+    recorder = FigureRecorder("routing", {"requests": requests, "seed": seed, "litellm": peer})
     schedule = _draw_requests(_WARM_UP + requests, seed)
     with open_lab(list(_SERVERS), None) as lab, ExitStack() as stack:
         servers = [_sell(lab, name, stack) for name in _SERVERS]
@@ -74,7 +74,7 @@ def _measure(requests: int, seed: int) -> Report:
     return recorder.finish()
 
 
-def _sell(lab: Lab, name: str, stack: ExitStack) -> Endpoint:
+def _sell(lab: Lab, name: str, stack: ExitStack) -> ServerEndpoint:
     server = _SERVERS[name]
     *program, key_option = model_servers.choose_model_command(is_real=False)
     options = [f"--{key.replace('_', '-')}={value}" for key, value in server._asdict().items()]

@@ -19,7 +19,7 @@ from statistics import median
 
 from devnet.bench.isolation import measure_isolated
 from devnet.bench.jobs.lab import Lab, open_lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from econode.formats.file_list import NamedFile
 from econode.machine.process_stat import TICKS_PER_S, read_stat
 
@@ -27,14 +27,14 @@ _NAMES = ("source", "liar", "killed", "last")
 _MB = 1_000_000
 
 
-def measure_files(megabytes: int, mbit: int, directory: Path | None) -> Report:
+def measure_files(megabytes: int, mbit: int, directory: Path | None) -> BenchReport:
     """Run the benchmark. Raises Problem if `unshare`, `ip` or `tc` is missing or not allowed."""
     folder = str(directory or tempfile.gettempdir())
     return measure_isolated("bench-files", _measure, megabytes, mbit, folder)
 
 
-def _measure(megabytes: int, mbit: int, directory: str) -> Report:
-    recorder = Recorder("files", {"megabytes": megabytes, "mbit": mbit})
+def _measure(megabytes: int, mbit: int, directory: str) -> BenchReport:
+    recorder = FigureRecorder("files", {"megabytes": megabytes, "mbit": mbit})
     with open_lab(_NAMES, Path(directory)) as lab:
         path = lab.folder / "shared.bin"
         draw = random.Random(0)
@@ -51,7 +51,7 @@ def _measure(megabytes: int, mbit: int, directory: str) -> Report:
     return recorder.finish()
 
 
-def _compare(lab: Lab, file: NamedFile, path: Path, recorder: Recorder) -> None:
+def _compare(lab: Lab, file: NamedFile, path: Path, recorder: FigureRecorder) -> None:
     plain_s = _copy(path)
     recorder.add("plain TCP copy", "Mbit/s", [8 * file.size / _MB / plain_s])
     began = {name: _read_cpu_s(lab, name) for name in _NAMES[:2]}

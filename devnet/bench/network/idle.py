@@ -7,17 +7,17 @@ from pathlib import Path
 
 from devnet.bench.jobs.lab import Lab
 from devnet.bench.jobs.sites import Routers, open_routers
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from econode.node import Node
 
 _FOUNDER = "founder"
 _DAY_S = 86_400
 
 
-def measure_idle(nodes: int, seconds: float, settle_s: float) -> Report:
+def measure_idle(nodes: int, seconds: float, settle_s: float) -> BenchReport:
     """Start `nodes` sellers behind routers, wait `settle_s`, and count for `seconds`. Raises
     Problem."""
-    recorder = Recorder("idle", {"nodes": nodes, "seconds": seconds, "settle": settle_s})
+    recorder = FigureRecorder("idle", {"nodes": nodes, "seconds": seconds, "settle": settle_s})
     names = [_FOUNDER, *(f"partner{number}" for number in range(1, nodes))]
     defaults = {"ECONODE_NETWORK_MULTICAST": "true"}
     with (

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from devnet.bench.jobs.lab import open_lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from node.problem import Problem
 
 _OWNER = "owner"
@@ -19,9 +19,9 @@ _PLAIN = "cp and sha256sum"
 _PUT = "econode file put"
 
 
-def measure_put(megabytes: int, repetitions: int, directory: Path | None) -> Report:
+def measure_put(megabytes: int, repetitions: int, directory: Path | None) -> BenchReport:
     """Run the benchmark. Raises Problem if the node does not start, or returns other bytes."""
-    recorder = Recorder("put", {"megabytes": megabytes, "repetitions": repetitions})
+    recorder = FigureRecorder("put", {"megabytes": megabytes, "repetitions": repetitions})
     seconds = defaultdict[str, list[float]](list)
 
     @contextmanager

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from devnet.bench.jobs.owners import Owners
+from devnet.bench.jobs.owners import BenchOwners
 from devnet.bench.jobs.sites import Routers, open_routers
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.sharing.exec_figures import make_rows
 from node.problem import Problem
 
@@ -56,7 +56,7 @@ class _Bench:
             tempfile.TemporaryDirectory(prefix="econode-transfers-", dir=self.directory) as name,
             open_routers(names, names, Path(name).resolve(), lines) as site,
         ):
-            owners = Owners(Path(name).resolve(), names, site)
+            owners = BenchOwners(Path(name).resolve(), names, site)
             with closing(owners.lab) as lab:
                 lab.environment |= {"ECONODE_AGENT_WORKERS": "1", **settings}
                 owners.switch_on(_BUYER, "--no-share")
@@ -188,9 +188,9 @@ ROWS: dict[str, Callable[[_Bench], None]] = {
 }
 
 
-def measure(rows: Sequence[str], rounds: int, directory: Path | None) -> Report:
+def measure(rows: Sequence[str], rounds: int, directory: Path | None) -> BenchReport:
     """Raises Problem."""
-    recorder = Recorder("transfers", {"rounds": rounds})
+    recorder = FigureRecorder("transfers", {"rounds": rounds})
     bench = _Bench(rounds, directory)
     for row in rows:
         ROWS[row](bench)

@@ -19,10 +19,17 @@ from typing import NamedTuple
 
 import trio
 
-from devnet.bench.overload.misdeeds import MISDEEDS, Do, Misdeed, Peer, list_deeds, read_target
+from devnet.bench.overload.misdeeds import (
+    MISDEEDS,
+    Do,
+    HostilePeer,
+    Misdeed,
+    list_deeds,
+    read_target,
+)
 from identity.keys import PrivateKey
 from node.home.folder import Home
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 
 RECONNECT_SECONDS = 1.0
 DEED_SECONDS_MAX = 5.0
@@ -37,7 +44,7 @@ def _make_stranger_key(number: int) -> PrivateKey:
     return PrivateKey(hashlib.sha256(b"econode bench stranger %d" % number).digest())
 
 
-class Part(NamedTuple):
+class AttackAssignment(NamedTuple):
     """One peer's assignment: the name of its attack, and its key."""
 
     name: str
@@ -48,7 +55,7 @@ class Part(NamedTuple):
     """
 
 
-def assign(names: Sequence[str], peers: int) -> list[Part]:
+def assign(names: Sequence[str], peers: int) -> list[AttackAssignment]:
     """Assign the attacks to the peers in turn. If both accounts and strangers can make an attack,
     its peers alternate between the two kinds.
     """
@@ -60,11 +67,11 @@ def assign(names: Sequence[str], peers: int) -> list[Part]:
         is_account = deed.accounts and (not deed.strangers or turn % 2 == 0)
         make_key = make_account_key if is_account else _make_stranger_key
         is_culprit = deed.is_fault and is_account == deed.accounts
-        parts.append(Part(name, make_key(number), is_culprit))
+        parts.append(AttackAssignment(name, make_key(number), is_culprit))
     return parts
 
 
-class Crowd:
+class HostileCrowd:
     """Peers that misbehave until cancelled; counts what they did."""
 
     def __init__(self, home: Home) -> None:
@@ -78,11 +85,11 @@ class Crowd:
                 nursery.start_soon(self._misbehave, MISDEEDS[name], self._deeds[name], key)
 
     async def _misbehave(self, deed: Misdeed, do: Do, key: PrivateKey) -> None:
-        host = Host(key.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
+        host = Libp2pHost(key.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
         async with trio.open_nursery() as nursery:
             await nursery.start(host.run)
             try:
-                peer = Peer(self._target, key, host, reads=deed.reads)
+                peer = HostilePeer(self._target, key, host, reads=deed.reads)
                 while True:
                     # The target can end a connection or stream in many ways; always reconnect.
                     with contextlib.suppress(Exception):
@@ -92,7 +99,7 @@ class Crowd:
             finally:
                 await host.close()
 
-    async def _repeat(self, peer: Peer, deed: Misdeed, do: Do) -> None:
+    async def _repeat(self, peer: HostilePeer, deed: Misdeed, do: Do) -> None:
         due = trio.current_time()
         while True:
             with trio.fail_after(DEED_SECONDS_MAX):
@@ -103,7 +110,7 @@ class Crowd:
 
 
 async def _run(home: Home, names: Sequence[str], peers: int, seconds: float) -> None:
-    crowd = Crowd(home)
+    crowd = HostileCrowd(home)
     print(flush=True)  # tells the parent that the measurement begins
     before_s = time.process_time()
     with trio.move_on_after(seconds):

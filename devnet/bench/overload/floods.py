@@ -22,9 +22,14 @@ from statistics import median
 import msgspec
 
 from devnet.bench.overload.crowd import assign, make_account_key
-from devnet.bench.overload.honest import JOIN_SECONDS_MAX, Payer, join_often, make_newcomer_key
+from devnet.bench.overload.honest import (
+    JOIN_SECONDS_MAX,
+    SteadyPayer,
+    join_often,
+    make_newcomer_key,
+)
 from devnet.bench.overload.misdeeds import BLOB, LOOPBACK, MISDEEDS, read_target
-from devnet.bench.report import Machine, Recorder, Setting, describe_machine
+from devnet.bench.report import BenchMachine, FigureRecorder, Setting, describe_machine
 from devnet.bench.trading.auctions import compute_p99, open_village, wait_connected
 from identity.keys import compute_peer_id
 from node.commands.common import render_pairs, render_table
@@ -48,7 +53,7 @@ CROWD_SECONDS_MAX = 30.0
 _MIB = 1 << 20
 
 
-class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+class AttackEffect(msgspec.Struct, frozen=True, kw_only=True):
     """The effect of one kind of attack. Times are in milliseconds; memory is the target's, in
     MiB."""
 
@@ -90,8 +95,8 @@ class Floods(msgspec.Struct, frozen=True, kw_only=True):
 
     bench: str
     settings: dict[str, Setting]
-    machine: Machine
-    outcomes: tuple[Outcome, ...]
+    machine: BenchMachine
+    outcomes: tuple[AttackEffect, ...]
 
 
 def measure_floods(
@@ -104,7 +109,7 @@ def measure_floods(
 
     A name is a key of MISDEEDS, or TOGETHER. Raises Problem when a node does not start.
     """
-    recorder = Recorder("floods", {"seconds": seconds, "clients": CLIENTS, "peers": PEERS})
+    recorder = FigureRecorder("floods", {"seconds": seconds, "clients": CLIENTS, "peers": PEERS})
     outcomes = []
     for number, name in enumerate(names):
         progress(f"{number + 1} of {len(names)}: {name}")
@@ -126,7 +131,7 @@ def list_misdeeds(name: str) -> list[str]:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Measured:
+class FloodMeasurements:
     """The measurements of one network. `quiet` and `loaded` hold the milliseconds of each client's
     payments; `memory` is in bytes, and its first value is from before the attack."""
 
@@ -140,7 +145,7 @@ class Measured:
     failures: Sequence[str]
 
 
-def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Measured:
+def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> FloodMeasurements:
     keys = [make_newcomer_key(number) for number in range(2 * NEWCOMERS)]
     accounts = [*map(make_account_key, range(PEERS)), *keys]
     with open_village(NODES, directory, accounts=accounts) as homes:
@@ -151,7 +156,7 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
         pids = list(map(_read_pid, homes))
         target = read_target(homes[0])
         payee = homes[1].load_peer_id()
-        payers = [Payer(home, payee) for home in (homes[0], homes[-1])]
+        payers = [SteadyPayer(home, payee) for home in (homes[0], homes[-1])]
         try:
             time.sleep(SETTLE_SECONDS)
             _take(payers)
@@ -176,7 +181,7 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
     kept_out = find_kept_out(logs[0])
     if f"/ip4/{LOOPBACK}" in kept_out:  # a banned address also bans later strangers
         kept_out |= list_culprits(names) - {compute_peer_id(key.public) for key in accounts}
-    return Measured(
+    return FloodMeasurements(
         quiet=quiet,
         loaded=loaded,
         joined_ms=joined_ms,
@@ -226,7 +231,7 @@ class _Crowd:
             self.memory.append(_read_memory(self._pid))
 
 
-def _take(payers: Sequence[Payer]) -> list[list[float]]:
+def _take(payers: Sequence[SteadyPayer]) -> list[list[float]]:
     return [payer.take() for payer in payers]
 
 
@@ -257,11 +262,11 @@ def list_culprits(names: Sequence[str]) -> frozenset[str]:
 # --- judging ----------------------------------------------------------------------------------
 
 
-def evaluate(name: str, seen: Measured) -> Outcome:
+def evaluate(name: str, seen: FloodMeasurements) -> AttackEffect:
     """Compare what was measured with the bounds."""
     pairs = zip(seen.quiet, seen.loaded, strict=True)
     before, after = max(pairs, key=lambda pair: compute_p99(pair[1]) / compute_p99(pair[0]))
-    outcome = Outcome(
+    outcome = AttackEffect(
         name=name,
         quiet_p50=_round(median(before)),
         quiet_p99=_round(compute_p99(before)),
@@ -282,7 +287,7 @@ def evaluate(name: str, seen: Measured) -> Outcome:
     return msgspec.structs.replace(outcome, misses=_list_misses(outcome))
 
 
-def _list_misses(outcome: Outcome) -> tuple[str, ...]:
+def _list_misses(outcome: AttackEffect) -> tuple[str, ...]:
     growth = outcome.memory_most - outcome.memory_before
     misses = {
         f"p99 is {outcome.ratio:g} times as long": outcome.ratio > RATIO_MAX,

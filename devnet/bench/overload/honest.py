@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import trio
 
-from devnet.bench.overload.misdeeds import Target
+from devnet.bench.overload.misdeeds import AttackedNode
 from identity import schema
 from identity.keys import PrivateKey
 from node.client.client import connect
@@ -22,7 +22,7 @@ JOIN_SECONDS_MAX = 10.0
 JOIN_PAUSE_SECONDS = 0.5
 
 
-class Payer:
+class SteadyPayer:
     """Pays a credit through the API of one node, at a fixed rate, until stopped."""
 
     def __init__(self, home: Home, to: str) -> None:
@@ -62,7 +62,7 @@ def make_newcomer_key(number: int) -> PrivateKey:
     return PrivateKey(hashlib.sha256(b"econode bench newcomer %d" % number).digest())
 
 
-def join_often(target: Target, keys: Sequence[PrivateKey], seconds: float) -> list[float]:
+def join_often(target: AttackedNode, keys: Sequence[PrivateKey], seconds: float) -> list[float]:
     """Connect new accounts one after another, each asking for the target's status.
 
     Returns the milliseconds until each got a response; JOIN_SECONDS_MAX for one that got none.
@@ -72,7 +72,9 @@ def join_often(target: Target, keys: Sequence[PrivateKey], seconds: float) -> li
     return trio.run(_join_often, target, keys, seconds)
 
 
-async def _join_often(target: Target, keys: Sequence[PrivateKey], seconds: float) -> list[float]:
+async def _join_often(
+    target: AttackedNode, keys: Sequence[PrivateKey], seconds: float
+) -> list[float]:
     times_ms: list[float] = []
     end = trio.current_time() + seconds
     for key in keys:
@@ -83,7 +85,7 @@ async def _join_often(target: Target, keys: Sequence[PrivateKey], seconds: float
     return times_ms
 
 
-async def _join(target: Target, key: PrivateKey) -> float:
+async def _join(target: AttackedNode, key: PrivateKey) -> float:
     transport = Transport(key.seed, [], network_id=target.network)
     question = schema.encode(
         Status(

@@ -27,7 +27,7 @@ from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, parse_peer_id
 from node.home.folder import Home
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.peer_ids import make_peer_id
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
 from protocols.ledger.operations.operation import (
@@ -54,7 +54,7 @@ BLOB_DIGEST = hashlib.sha256(BLOB).digest()
 
 
 @dataclass(frozen=True)
-class Target:
+class AttackedNode:
     """A running node on this machine."""
 
     port: int
@@ -75,7 +75,7 @@ class Target:
         return f"/econode/1/{self.network.hex()[:16]}/logs"
 
 
-def read_target(home: Home) -> Target:
+def read_target(home: Home) -> AttackedNode:
     """The node that runs in `home`. Raises ValueError if it does not listen on loopback."""
     info = home.load_info()
     network = home.load_genesis().compute_network_id()
@@ -84,13 +84,15 @@ def read_target(home: Home) -> Target:
         raise ValueError(f"no node of {home.path} listens on {LOOPBACK}")
     port = int(info.listen[0].removeprefix(place))
     committee = compute_committee_id(network, MAIN_COMMITTEE)
-    return Target(port, parse_peer_id(info.peer_id), network, committee)
+    return AttackedNode(port, parse_peer_id(info.peer_id), network, committee)
 
 
-class Peer:
+class HostilePeer:
     """One misbehaving peer. Call `reconnect` before its first attack, and after it is cut off."""
 
-    def __init__(self, target: Target, key: PrivateKey, host: Host, *, reads: bool = True) -> None:
+    def __init__(
+        self, target: AttackedNode, key: PrivateKey, host: Libp2pHost, *, reads: bool = True
+    ) -> None:
         """With `reads` false, the peer never reads what the target sends."""
         self.target = target
         self.key = key
@@ -127,24 +129,24 @@ class Peer:
 # --- connections ------------------------------------------------------------------------------
 
 
-async def begin_handshake(peer: Peer) -> None:
+async def begin_handshake(peer: HostilePeer) -> None:
     """Open a TCP connection, and send nothing."""
     if len(peer.sockets) >= SOCKETS_MAX:
         await peer.sockets.popleft().aclose()
     peer.sockets.append(await trio.open_tcp_stream(LOOPBACK, peer.target.port))
 
 
-async def stay_idle(peer: Peer) -> None:
+async def stay_idle(peer: HostilePeer) -> None:
     """Open one more connection, and leave it unused."""
     await peer.host.dial(peer.target.public_key, peer.target.address)
 
 
-async def open_stream(peer: Peer) -> None:
+async def open_stream(peer: HostilePeer) -> None:
     """Open a stream, and never name its protocol."""
     await peer.connection.new_stream()
 
 
-async def ping_without_end(peer: Peer) -> None:
+async def ping_without_end(peer: HostilePeer) -> None:
     """Send thousands of yamux pings, each of which asks for a response."""
     await peer.connection.muxed_conn._write_frame(PINGS)
 
@@ -152,7 +154,7 @@ async def ping_without_end(peer: Peer) -> None:
 # --- gossip -----------------------------------------------------------------------------------
 
 
-async def spoil_gossip(peer: Peer) -> None:
+async def spoil_gossip(peer: HostilePeer) -> None:
     """Subscribe to a topic that nobody knows, and publish in the name of the target."""
     number = peer.target.topic + str(trio.current_time())
     rpc = rpc_pb2.RPC(subscriptions=[rpc_pb2.RPC.SubOpts(subscribe=True, topicid=number[:128])])
@@ -188,7 +190,7 @@ def make_garbage(committee: bytes) -> list[bytes]:
     ]
 
 
-def make_operations(target: Target, key: PrivateKey, first_nonce: int) -> list[bytes]:
+def make_operations(target: AttackedNode, key: PrivateKey, first_nonce: int) -> list[bytes]:
     """Sign as many transfers as fit into one message, with nonces from `first_nonce` on."""
     context = Context(target.network, target.committee, STATEMENT_EPOCH, OPERATION_KIND)
     nonces = range(first_nonce, first_nonce + BATCH_OPERATIONS_MAX)
@@ -196,7 +198,7 @@ def make_operations(target: Target, key: PrivateKey, first_nonce: int) -> list[b
     return [envelope.sign(key, context, body).data for body in bodies]
 
 
-def _make_submit(target: Target, operations: list[bytes]) -> bytes:
+def _make_submit(target: AttackedNode, operations: list[bytes]) -> bytes:
     return schema.encode(Submit(committee=target.committee, operations=tuple(operations)))
 
 
@@ -205,7 +207,7 @@ class Frames:
     the target CPU time, and not the attackers.
     """
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: AttackedNode) -> None:
         poor = PrivateKey(hashlib.sha256(b"econode bench without credits").digest())
         self.garbage = make_garbage(target.committee)
         signed = make_operations(target, poor, 1)
@@ -213,7 +215,7 @@ class Frames:
         self.forged = [data[:-64] + bytes(64) for data in signed[:FORGED_OPERATIONS]]
         self.poor = poor.public
 
-    def forge(self, peer: Peer) -> bytes:
+    def forge(self, peer: HostilePeer) -> bytes:
         """Build a message of operations in this peer's name, with invalid signatures.
 
         The peer has credits, so the target has to verify each signature.
@@ -222,27 +224,27 @@ class Frames:
         return _make_submit(peer.target, forged)
 
 
-def make_frame_deeds(target: Target) -> dict[str, Do]:
+def make_frame_deeds(target: AttackedNode) -> dict[str, Do]:
     """The functions of the attacks that send prebuilt messages, by name."""
     frames = Frames(target)
     forged: dict[bytes, bytes] = {}
 
-    async def send_garbage(peer: Peer) -> None:
+    async def send_garbage(peer: HostilePeer) -> None:
         frames.garbage.append(frames.garbage.pop(0))
         await peer.send(frames.garbage[0])
 
-    async def forge_signatures(peer: Peer) -> None:
+    async def forge_signatures(peer: HostilePeer) -> None:
         if peer.key.public not in forged:
             forged[peer.key.public] = frames.forge(peer)
         await peer.send(forged[peer.key.public])
 
-    async def order_in_vain(peer: Peer) -> None:
+    async def order_in_vain(peer: HostilePeer) -> None:
         await peer.send(frames.unfunded)
 
     return {"garbage": send_garbage, "forged": forge_signatures, "refused": order_in_vain}
 
 
-async def ask_for_everything(peer: Peer) -> None:
+async def ask_for_everything(peer: HostilePeer) -> None:
     """Request batches and a part of a blob, and wait briefly for a response."""
     peer.answered = trio.Event()
     await peer.send(
@@ -253,7 +255,7 @@ async def ask_for_everything(peer: Peer) -> None:
         await peer.answered.wait()
 
 
-Do = Callable[[Peer], Awaitable[None]]
+Do = Callable[[HostilePeer], Awaitable[None]]
 
 
 @dataclass(frozen=True)
@@ -283,7 +285,7 @@ MISDEEDS = {
 }
 
 
-def list_deeds(target: Target) -> dict[str, Do]:
+def list_deeds(target: AttackedNode) -> dict[str, Do]:
     """The function for each of MISDEEDS."""
     return {
         "handshakes": begin_handshake,

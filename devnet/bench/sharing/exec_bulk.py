@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from itertools import product
 from pathlib import Path
 
-from devnet.bench.report import Recorder
+from devnet.bench.report import FigureRecorder
 from devnet.bench.sharing import transfer_floor
 from devnet.bench.sharing.exec_ways import Ssh, Way
 from node.problem import Problem
@@ -22,7 +22,7 @@ _SETTLING_SECONDS = 3
 _FLOORS = {"the floor": False, "the floor with SHA-256": True}
 
 
-def compare_bulk(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int) -> None:
+def compare_bulk(recorder: FigureRecorder, top: Path, ways: Sequence[Way], rounds: int) -> None:
     # On a fast line, rsync is quicker if it neither compresses nor looks for differences.
     ways = [way.use_rsync_options("-aW") if isinstance(way, Ssh) else way for way in ways]
     seconds = defaultdict[str, list[float]](list)
@@ -40,7 +40,9 @@ def compare_bulk(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int
     _compare_small_files(recorder, top, ways, rounds)
 
 
-def _compare_small_files(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int) -> None:
+def _compare_small_files(
+    recorder: FigureRecorder, top: Path, ways: Sequence[Way], rounds: int
+) -> None:
     seconds = defaultdict[str, list[float]](list)
     for number in range(rounds):
         write_small_files(project := top / f"many-{number}", _FILES)

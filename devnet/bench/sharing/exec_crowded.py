@@ -10,7 +10,7 @@ from pathlib import Path
 from devnet.bench.jobs.night import ANN, BOB
 from devnet.bench.models.calls import time_first_token
 from devnet.bench.models.model_servers import choose_model_command, open_model, sell_model
-from devnet.bench.report import Recorder
+from devnet.bench.report import FigureRecorder
 from devnet.bench.sharing.exec_bulk import write_random
 from devnet.bench.sharing.exec_loop import open_echo
 from devnet.bench.sharing.exec_ways import Exec, Line, open_pair
@@ -24,7 +24,7 @@ _POLL_SECONDS = 0.1
 
 
 def measure_crowded(
-    recorder: Recorder, directory: Path | None, line: Line | None, title: str
+    recorder: FigureRecorder, directory: Path | None, line: Line | None, title: str
 ) -> None:
     with open_pair(directory, line) as (top, site, night), ExitStack() as stack:
         with site.enter(BOB):
@@ -49,7 +49,9 @@ def measure_crowded(
                 raise Problem("bench", f"the upload has ended early, with code {upload.returncode}")
 
 
-def _sample(recorder: Recorder, probes: Mapping[str, Callable[[], float]], title: str) -> None:
+def _sample(
+    recorder: FigureRecorder, probes: Mapping[str, Callable[[], float]], title: str
+) -> None:
     rounds = [{name: probe() for name, probe in probes.items()} for _ in range(_SAMPLES)]
     for name in probes:
         recorder.add(f"{name}, {title}", "ms", [times[name] for times in rounds])

@@ -15,7 +15,7 @@ from pathlib import Path
 from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
 from devnet.bench.jobs.overnight import LINE
 from devnet.bench.jobs.sites import Loopback
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.sharing.exec_bulk import compare_bulk, write_small_files
 from devnet.bench.sharing.exec_crowded import measure_crowded
 from devnet.bench.sharing.exec_image import compare_starts
@@ -30,13 +30,15 @@ _MIB = 1 << 20
 Run = Callable[[Path], object]
 
 
-def measure(rounds: int, has_sizes: bool, directory: Path | None, is_loop_only: bool) -> Report:
+def measure(
+    rounds: int, has_sizes: bool, directory: Path | None, is_loop_only: bool
+) -> BenchReport:
     """Raises Problem."""
     if missing := [
         name for name in ("rsync", "ssh", "ssh-keygen", "sshd", "python3") if not shutil.which(name)
     ]:
         raise Problem("bench", f"this benchmark needs {', '.join(missing)} on PATH")
-    recorder = Recorder("exec", {"rounds": rounds})
+    recorder = FigureRecorder("exec", {"rounds": rounds})
     with open_ways(directory, LINE) as (top, ways):
         compare_edits(recorder, top, ways, rounds, "home line")
         compare_streams(recorder, top, ways, rounds)
@@ -107,7 +109,7 @@ def _time(run: Run, project: Path) -> float:
     return time.monotonic() - began_s
 
 
-def _compare(recorder: Recorder, top: Path, ways: dict[str, Run], rounds: int) -> None:
+def _compare(recorder: FigureRecorder, top: Path, ways: dict[str, Run], rounds: int) -> None:
     times = defaultdict[str, list[float]](list)
     for number in range(rounds):
         chance = random.Random(number)
@@ -129,7 +131,7 @@ def _compare(recorder: Recorder, top: Path, ways: dict[str, Run], rounds: int) -
         recorder.add(name, "s", seconds)
 
 
-def _measure_sizes(recorder: Recorder, top: Path, rounds: int) -> None:
+def _measure_sizes(recorder: FigureRecorder, top: Path, rounds: int) -> None:
     """How time and memory grow with the folder. On loopback, so that the line hides nothing."""
     with closing(Night(top, Loopback(NAMES))) as night:
         night.gather([BOB])

@@ -10,7 +10,7 @@ import tarfile
 import time
 from pathlib import Path
 
-from devnet.bench.report import Recorder
+from devnet.bench.report import FigureRecorder
 from devnet.bench.sharing.exec_ways import Exec
 from econode.machine.platforms import MACHINE
 
@@ -19,7 +19,7 @@ _FILE_BYTES = 10**9 // _FILES
 _PROGRAM = "/bin/true"
 
 
-def compare_starts(recorder: Recorder, top: Path, rounds: int) -> None:
+def compare_starts(recorder: FigureRecorder, top: Path, rounds: int) -> None:
     (project := top / "in-image").mkdir()
     options = ["--image", str(write_archive(top))]
     way = Exec(top)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from devnet.bench.report import Recorder
+from devnet.bench.report import FigureRecorder
 from devnet.bench.sharing.exec_ways import Way
 from node.problem import Problem
 
@@ -35,7 +35,7 @@ with server.accept()[0] as connection:
 
 
 def compare_edits(
-    recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int, line: str
+    recorder: FigureRecorder, top: Path, ways: Sequence[Way], rounds: int, line: str
 ) -> None:
     project = top / "edited"
     project.mkdir()
@@ -62,7 +62,7 @@ def _time_steps(way: Way, project: Path, count: int) -> list[float]:
     return milliseconds
 
 
-def compare_streams(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int) -> None:
+def compare_streams(recorder: FigureRecorder, top: Path, ways: Sequence[Way], rounds: int) -> None:
     project = top / "streams"
     project.mkdir()
     echoes = {way: _time_echoes(way, project, rounds * _KEYS_PER_ROUND) for way in ways}
@@ -73,7 +73,7 @@ def compare_streams(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: 
     _record(recorder, "50 MB through a port", "s", seconds)
 
 
-def _record(recorder: Recorder, title: str, unit: str, times: dict[Way, list[float]]) -> None:
+def _record(recorder: FigureRecorder, title: str, unit: str, times: dict[Way, list[float]]) -> None:
     ours, theirs = [recorder.add(f"{title}: {way.name}", unit, times[way]) for way in times]
     recorder.add(f"{title}: ratio", "times", [ours / theirs])
 

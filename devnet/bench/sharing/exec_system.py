@@ -13,7 +13,7 @@ from pathlib import Path
 from devnet.bench.jobs.night import ANN, BOB, Night
 from devnet.bench.jobs.overnight import LINE
 from devnet.bench.jobs.sites import open_routers
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.sharing.bare_node import ROOT_VARIABLE
 from devnet.bench.sharing.exec_image import write_archive
 from devnet.bench.sharing.exec_ways import Exec
@@ -41,11 +41,11 @@ _SOURCES, _FUNCTIONS = 40, 30
 _BUILD = ("sh", "-c", "make -s -B; rm *.o")
 
 
-def measure(rounds: int, directory: Path | None) -> Report:
+def measure(rounds: int, directory: Path | None) -> BenchReport:
     """Raises Problem."""
     if missing := [name for name in _PROGRAMS if not shutil.which(name)]:
         raise Problem("bench", f"this benchmark needs {', '.join(missing)} on PATH")
-    recorder = Recorder("exec in the buyer's system", {"rounds": rounds})
+    recorder = FigureRecorder("exec in the buyer's system", {"rounds": rounds})
     with tempfile.TemporaryDirectory(prefix="econode-", dir=directory) as name:
         top = Path(name).resolve()
         _install_debian(top / "bare", "bubblewrap,ca-certificates,libsqlite3-0,python3")
@@ -90,7 +90,7 @@ def _time(way: Exec, project: Path, argv: Sequence[str], *options: str) -> float
 
 
 def measure_paper(
-    recorder: Recorder, way: Exec, paper: Path, argv: Sequence[str], rounds: int
+    recorder: FigureRecorder, way: Exec, paper: Path, argv: Sequence[str], rounds: int
 ) -> None:
     recorder.add("listing the system", "s", [_time(way, paper, argv, "--system", "--dry-run")])
     recorder.add("a paper: the first run", "s", [_time(way, paper, argv, "--system")])
@@ -104,7 +104,9 @@ def measure_paper(
         recorder.add(f"a later run of `true`, with {option}", "s", list(seconds))
 
 
-def _compare_builds(recorder: Recorder, way: Exec, project: Path, image: Path, rounds: int) -> None:
+def _compare_builds(
+    recorder: FigureRecorder, way: Exec, project: Path, image: Path, rounds: int
+) -> None:
     project.mkdir()
     (project / "Makefile").write_text(_MAKEFILE)
     for number in range(_SOURCES):

@@ -19,16 +19,16 @@ from pathlib import Path
 import econode
 from devnet.bench.compare import TREE, unpack
 from devnet.bench.jobs.lab import POLL_S, START_S_MAX, Lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from node.problem import Problem
 
 _STATUS_RUNS = 10
 _SLICE_S = 0.5
 
 
-def measure_owner(seconds: float, commit: str | None) -> Report:
+def measure_owner(seconds: float, commit: str | None) -> BenchReport:
     """Run the benchmark; also time `status` of the release `commit`, if given. Raises Problem."""
-    recorder = Recorder("owner", {"seconds": seconds, "commit": commit or "none"})
+    recorder = FigureRecorder("owner", {"seconds": seconds, "commit": commit or "none"})
     with (
         tempfile.TemporaryDirectory(prefix="econode-bench-") as folder,
         closing(Lab(Path(folder), ["owner", "guest"])) as lab,
@@ -43,7 +43,7 @@ def measure_owner(seconds: float, commit: str | None) -> Report:
     return recorder.finish()
 
 
-def _measure_guest(recorder: Recorder, lab: Lab, seconds: float, label: str) -> None:
+def _measure_guest(recorder: FigureRecorder, lab: Lab, seconds: float, label: str) -> None:
     """Measure the owner's speed on a core that a guest's (a buyer's) function also uses, and then
     the time that pausing the sharing takes."""
 
@@ -114,7 +114,7 @@ def _wait(look: Callable[[], int], what: str) -> int:
     return found
 
 
-def _measure_status(recorder: Recorder, lab: Lab, commit: str | None) -> None:
+def _measure_status(recorder: FigureRecorder, lab: Lab, commit: str | None) -> None:
     trees = {"this checkout": TREE}
     if commit is not None:
         (trees.setdefault(commit, lab.folder / "other")).mkdir()

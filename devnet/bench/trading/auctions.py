@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.founding import Settings as Settings
 from devnet.founding import found, generate_keys, write_home
 from devnet.manifest import choose_addresses
@@ -54,7 +54,7 @@ def measure_auctions(
     kind: str,
     directory: Path | None = None,
     progress: Callable[[str], None] = lambda _: None,
-) -> Report:
+) -> BenchReport:
     """Run `repetitions` auctions of a sealed `kind`, one after the other. Raises Problem when a
     node fails, or an auction does not end in AUCTION_S_MAX."""
     settings: dict[str, int | float | str] = {
@@ -63,7 +63,7 @@ def measure_auctions(
         "auctions": repetitions,
         "kind": kind,
     }
-    recorder = Recorder("auctions", settings)
+    recorder = FigureRecorder("auctions", settings)
     samples: dict[str, list[float]] = defaultdict(list)
     progress(f"starting {nodes} nodes")
     with open_village(nodes, directory) as homes:
@@ -94,7 +94,7 @@ def measure_auctions(
 
 
 def measure_rate(
-    recorder: Recorder,
+    recorder: FigureRecorder,
     nodes: int,
     auctions: int,
     directory: Path | None = None,

@@ -12,12 +12,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from devnet.bench.cats.families import generate
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from node.extras.auctions import cp_sat
 from protocols.auction.assignment import LotPrices, assign
 from protocols.auction.combinatorial import greedy
 from protocols.auction.combinatorial.bids import Direction
-from protocols.auction.combinatorial.simplex import Work
+from protocols.auction.combinatorial.simplex import WorkBudget
 from protocols.auction.combinatorial.vcg import Clearing
 from protocols.genesis import Parameters
 
@@ -36,7 +36,7 @@ _AUCTION = b"econode bench combinatorial"
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class InstanceMeasurements:
     """The measurements of one instance.
 
     `ms` is the CPU time, and `efficiency` the solution's gain as a share of the best possible.
@@ -55,9 +55,9 @@ class Measured:
 
 def measure_combinatorial(
     instances: int, families: Sequence[str], tell: Callable[[str], None]
-) -> Report:
+) -> BenchReport:
     """Solve `instances` of each family, size and direction."""
-    recorder = Recorder(
+    recorder = FigureRecorder(
         "combinatorial",
         {
             "instances": instances,
@@ -68,7 +68,7 @@ def measure_combinatorial(
     )
     for name, size, prices in (("clear", CLEAR_SIZE, True), ("winners", WINNERS_SIZE, False)):
         for direction in DIRECTIONS:
-            everything: list[Measured] = []
+            everything: list[InstanceMeasurements] = []
             for family in families:
                 tell(f"{name} {family} {direction}")
                 found = [
@@ -87,22 +87,22 @@ def measure_combinatorial(
 
 def measure_one(
     family: str, size: tuple[int, int], seed: int, *, prices: bool, direction: Direction
-) -> Measured:
+) -> InstanceMeasurements:
     """Solve one instance as a committee does, with the same limits on the work."""
     problem = generate(family, *size, seed).make_problem(direction)
     began = time.thread_time_ns()
-    clearing = Clearing(problem, _SEED, _AUCTION, Work(_WORK_MAX))
+    clearing = Clearing(problem, _SEED, _AUCTION, WorkBudget(_WORK_MAX))
     solution = clearing.solve()
     approximate = False
     if prices:
-        paid = clearing.price(solution.winners, "vcg", Work(_WORK_MAX))
+        paid = clearing.price(solution.winners, "vcg", WorkBudget(_WORK_MAX))
         approximate = any(each.approximate for each in paid)
     spent_ms = (time.thread_time_ns() - began) / 1e6
     bound = solution.bound
     if solution.gap_ppm:
-        patient = Clearing(problem, _SEED, _AUCTION, Work(PATIENT_CELLS_MAX))
+        patient = Clearing(problem, _SEED, _AUCTION, WorkBudget(PATIENT_CELLS_MAX))
         bound = patient.solve(solution.winners).bound
-    return Measured(
+    return InstanceMeasurements(
         spent_ms,
         solution.value / bound if bound else 1.0,
         not solution.gap_ppm,
@@ -112,7 +112,7 @@ def measure_one(
     )
 
 
-def _add(recorder: Recorder, name: str, found: Sequence[Measured]) -> None:
+def _add(recorder: FigureRecorder, name: str, found: Sequence[InstanceMeasurements]) -> None:
     times = sorted(each.ms for each in found)
     count = len(found)
     recorder.add(f"{name}_p50", "ms CPU", [each.ms for each in found])

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import econode
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import Settings, open_village, wait_connected
 from devnet.bench.trading.tasks import wait_offered
 from node.problem import Problem
@@ -30,14 +30,16 @@ verification = "{0}"
 """
 
 
-def measure_graphs(width: int, wait_s: float, workers: int, tell: Callable[[str], None]) -> Report:
+def measure_graphs(
+    width: int, wait_s: float, workers: int, tell: Callable[[str], None]
+) -> BenchReport:
     """Measure a graph of three levels. Raises Problem.
 
     The first level has `width` tasks. The second has one task for each of their results, and the
     third has two tasks that depend on the whole second level.
     """
     tasks = 2 * width + len(LAST_STEPS)
-    recorder = Recorder("graphs", {"tasks": tasks, "wait_s": wait_s, "workers": workers})
+    recorder = FigureRecorder("graphs", {"tasks": tasks, "wait_s": wait_s, "workers": workers})
     offered = "".join(map(CAPABILITY.format, RUNS))
     settings: Settings = {("agent", "workers"): workers, ("limits", "wall_s"): wait_s + 60.0}
     with open_village(NODES, None, offered, settings=settings, rules=RULES) as homes:

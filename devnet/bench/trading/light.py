@@ -16,7 +16,7 @@ from crdt.facts import OfferedCapability
 from devnet.bench.jobs.batch import ASK, NAMES, SELLERS
 from devnet.bench.jobs.crowd import MEMBERS_ASK, SMALL
 from devnet.bench.jobs.lab import POLL_S, START_S_MAX, Lab, open_lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import read_cpu_ms
 from devnet.bench.trading.light_workers import LightWorker, make_worker_key
 from identity.keys import compute_peer_id
@@ -33,10 +33,10 @@ _JOINING_AT_ONCE = 10
 
 def measure_light(
     sizes: Sequence[int], tasks: int, directory: Path | None, progress: Callable[[str], None]
-) -> Report:
+) -> BenchReport:
     """Run three passes of `tasks` single tasks with each number of light sellers. Raises
     Problem."""
-    recorder = Recorder("light", {"members": len(NAMES), "tasks at once": TASKS_AT_ONCE})
+    recorder = FigureRecorder("light", {"members": len(NAMES), "tasks at once": TASKS_AT_ONCE})
     open_files.raise_limit()
     progress("founding a network of four")
     with open_lab(NAMES, directory) as lab:
@@ -46,7 +46,11 @@ def measure_light(
 
 
 async def _measure(
-    lab: Lab, sizes: Sequence[int], tasks: int, recorder: Recorder, progress: Callable[[str], None]
+    lab: Lab,
+    sizes: Sequence[int],
+    tasks: int,
+    recorder: FigureRecorder,
+    progress: Callable[[str], None],
 ) -> None:
     workers: list[LightWorker] = []
     costs = []

@@ -13,16 +13,16 @@ from identity.keys import PrivateKey, parse_peer_id
 from node.ledger.audit.verify import make_chain
 from node.machine.clock import read_timer_ms
 from node.network.links.transport import PeerAddress, Transport
-from protocols.agents.findings import Output
+from protocols.agents.findings import HeldOutput
 from protocols.agents.plan import Planner
 from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import STRATEGIES, Cost
 from protocols.genesis import Genesis
 from protocols.ledger.briefs.excerpt import Excerpt
-from protocols.ledger.briefs.follower import Follower
+from protocols.ledger.briefs.follower import BriefFollower
 from protocols.ledger.briefs.messages import ToLight
 from protocols.ledger.operations.operation import AnyBody, Bond
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.submitter import Submitter, pack_submits
 from protocols.router import decode_frame, encode_frame
 
@@ -46,13 +46,13 @@ class LightWorker:
         self._capability = capability
         self._peers = [PeerAddress(parse_peer_id(x.peer), x.address) for x in genesis.members]
         self._transport = Transport(key.seed, [], network_id=committee.network)
-        self._follower = Follower(committee, key.public)
+        self._follower = BriefFollower(committee, key.public)
         self._excerpt = Excerpt()
         self._state = make_chain(genesis, committee).state
         costs = {capability.id: Cost(price)}
         self._planner = Planner(committee, key.public, key.seed, STRATEGIES["truthful"], costs)
         self._submitter = Submitter(committee, key, 1)
-        self._pending: list[Request] = []
+        self._pending: list[VerifiedOperation] = []
 
     def is_offering(self) -> bool:
         return self._state.get_offer(self._key.public) is not None
@@ -104,10 +104,10 @@ class LightWorker:
         if not state.get_standing_bond(me):
             return [] if pending else [Bond(state.parameters.bond_min)]
         offer = plan_offer(state, me, (self._capability,), pending, planner.list_quotes())
-        outputs = {x.id: Output(x.input, x.input_bytes) for x in state.books.tasks.values()}
+        outputs = {x.id: HeldOutput(x.input, x.input_bytes) for x in state.books.tasks.values()}
         return [*filter(None, [offer]), *planner.plan_operations(state, outputs, pending)]
 
-    def _submit(self, requests: list[Request]) -> None:
+    def _submit(self, requests: list[VerifiedOperation]) -> None:
         for frame in map(encode_frame, pack_submits(self._committee.id, requests)):
             for member in self._committee.members:
                 self._transport.send(member, frame)

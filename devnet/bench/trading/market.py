@@ -14,7 +14,7 @@ from pathlib import Path
 from crdt.facts import OfferedCapability, encode_fact
 from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from crdt.log import compute_root
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import measure_rate
 from devnet.sim.bare import SALT, answer_duties
 from devnet.sim.market.parties.party import check_receipt
@@ -45,7 +45,7 @@ TASKS_AT_ONCE = 32
 BATCH_OPERATIONS = 64
 
 
-class Ledger:
+class TimedLedger:
     """A committee's ledger state, which executes batches. `seconds` adds up their CPU time."""
 
     def __init__(self) -> None:
@@ -76,7 +76,7 @@ class Ledger:
         return OrderedOperation(digest, signer, schema.decode(data, Operation, size_max=1 << 20))
 
 
-def run_auctions(ledger: Ledger) -> int:
+def run_auctions(ledger: TimedLedger) -> int:
     """Sell AUCTIONS_AT_ONCE lots to the members; returns how many were sold."""
     members = ledger.members
     committee = ledger.committee
@@ -108,7 +108,7 @@ def run_auctions(ledger: Ledger) -> int:
     return len(ids)
 
 
-def run_tasks(ledger: Ledger) -> int:
+def run_tasks(ledger: TimedLedger) -> int:
     """Open TASKS_AT_ONCE tasks and process them until they are settled; returns how many were."""
     committee = ledger.committee
     members = ledger.members
@@ -127,9 +127,9 @@ def run_tasks(ledger: Ledger) -> int:
     raise AssertionError("a task did not end")
 
 
-def measure(work: Callable[[Ledger], int], seconds: float) -> list[float]:
+def measure(work: Callable[[TimedLedger], int], seconds: float) -> list[float]:
     """Repeat `work` on one state for about `seconds`; return each pass's items per second."""
-    ledger = Ledger()
+    ledger = TimedLedger()
     rates: list[float] = []
     work(ledger)
     until = time.monotonic() + seconds
@@ -146,7 +146,7 @@ def measure_market(
     auctions: int = 0,
     directory: Path | None = None,
     progress: Callable[[str], None] = lambda _: None,
-) -> Report:
+) -> BenchReport:
     """Measure auctions and then tasks on one core, each for half of `seconds`.
 
     With `nodes`, also measure a committee of that many real processes, with `auctions` auctions
@@ -155,7 +155,7 @@ def measure_market(
     settings = {"members": MEMBERS, "operations an auction": 1 + 2 * MEMBERS}
     if nodes:
         settings |= {"nodes": nodes, "auctions at once": auctions}
-    recorder = Recorder("market", settings)
+    recorder = FigureRecorder("market", settings)
     progress("one core")
     rates = measure(run_auctions, seconds / 2)
     core = recorder.add("core_auctions", "auctions/s", rates)

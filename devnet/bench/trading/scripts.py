@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from econode.formats.script import pack
 from node.home.built_in import PYTHON
 from node.home.config import Config
@@ -53,12 +53,12 @@ CHECKSUM = """
 the native baseline, so no compiler is needed."""
 
 
-def measure_scripts(repetitions: int, tell: Callable[[str], None]) -> Report:
+def measure_scripts(repetitions: int, tell: Callable[[str], None]) -> BenchReport:
     """Time each script in the sandbox, in this process, and compare with plain Python."""
     prepare_scripts(Config(capability=(PYTHON,)))
     from node.scripts.sandbox import run
 
-    recorder = Recorder("scripts", {"repetitions": repetitions})
+    recorder = FigureRecorder("scripts", {"repetitions": repetitions})
     for name, source in (("start", ""), ("library", LIBRARY), ("files", FILES)):
         request = pack(source, files={"days.csv": b"01.03.2024,caf\xe9\n"})
         answer = json.loads(run(request))
@@ -84,7 +84,7 @@ def measure_scripts(repetitions: int, tell: Callable[[str], None]) -> Report:
     return recorder.finish()
 
 
-def _measure_modules(recorder: Recorder, repetitions: int) -> None:
+def _measure_modules(recorder: FigureRecorder, repetitions: int) -> None:
     from wasmtime import wat2wasm
 
     from node.scripts.modules import run

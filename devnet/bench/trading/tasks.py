@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import econode
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import open_village, read_cpu_ms, wait_connected
 from node import file_stats
 from node.client.client import NodeClient
@@ -36,10 +36,10 @@ def measure_tasks(
     repetitions: int,
     directory: Path | None,
     progress: Callable[[str], None],
-) -> Report:
+) -> BenchReport:
     """Run the benchmark. Raises Problem when a node or a task fails."""
     settings: dict[str, int | float | str] = {"nodes": nodes, "tasks": tasks}
-    recorder = Recorder("tasks", settings)
+    recorder = FigureRecorder("tasks", settings)
     rates: dict[str, list[float]] = {"batches": [], "map": []}
     progress(f"starting {nodes} nodes")
     with open_village(nodes, directory, CAPABILITY) as homes:

@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 
 from crdt import log
 from crdt.facts import Fact, encode_fact
-from devnet.bench.report import Recorder, Report
-from devnet.sim.market.crowd import CAPABILITY, MEMBERS, Crowd
+from devnet.bench.report import BenchReport, FigureRecorder
+from devnet.sim.market.crowd import CAPABILITY, MEMBERS, HonestMarket
 from protocols.ledger.briefs.briefer import Briefer
 from protocols.ledger.briefs.messages import WantBriefs
 from protocols.ledger.operations.operation import Offer
@@ -22,16 +22,16 @@ from protocols.state_tree import digest_state
 _TASKS_AT_ONCE = 32
 
 
-def _make_crowd(workers: int) -> Crowd:
+def _make_crowd(workers: int) -> HonestMarket:
     """Make a simulated committee with sellers whose bonds differ up to tenfold, and prices
     sixfold."""
-    crowd = Crowd()
+    crowd = HonestMarket()
     crowd.hire((10_000 + i * 104_729 % 90_000, 100 + i * 7_919 % 500) for i in range(workers))
     crowd.enrol()
     return crowd
 
 
-def _measure_pass(crowd: Crowd) -> tuple[float, float]:
+def _measure_pass(crowd: HonestMarket) -> tuple[float, float]:
     """Run one group of tasks; return the CPU milliseconds and the number of facts per task."""
     crowd.seconds = 0.0
     crowd.facts = 0
@@ -41,7 +41,7 @@ def _measure_pass(crowd: Crowd) -> tuple[float, float]:
     return 1_000 * crowd.seconds / _TASKS_AT_ONCE, crowd.facts / _TASKS_AT_ONCE
 
 
-def _measure_briefed(crowd: Crowd, passes: int) -> list[float]:
+def _measure_briefed(crowd: HonestMarket, passes: int) -> list[float]:
     """The CPU milliseconds per task if every seller is a light node, which holds no log.
 
     The member then also builds an update (a brief) for each seller.
@@ -67,7 +67,7 @@ def _measure_briefed(crowd: Crowd, passes: int) -> list[float]:
     return rows
 
 
-def _give_work_to_all(crowd: Crowd) -> None:
+def _give_work_to_all(crowd: HonestMarket) -> None:
     """Grow the state to its full size: have every seller settle a task and get a reputation score.
 
     Sellers that have won withdraw their offers meanwhile, so that the others win. Further tasks
@@ -87,7 +87,7 @@ def _give_work_to_all(crowd: Crowd) -> None:
     crowd.finish()
 
 
-def _measure_checkpoint(crowd: Crowd) -> tuple[float, int]:
+def _measure_checkpoint(crowd: HonestMarket) -> tuple[float, int]:
     """Encode and hash the state; return the CPU milliseconds, and the state's size in bytes."""
     began = time.process_time()
     data = crowd.state.dump()
@@ -97,11 +97,11 @@ def _measure_checkpoint(crowd: Crowd) -> tuple[float, int]:
 
 def measure_workers(
     sizes: Sequence[int], passes: int, progress: Callable[[str], None] = lambda _: None
-) -> Report:
+) -> BenchReport:
     """Measure tasks with each number of sellers in `sizes`, then checkpoints with the last
     number.
     """
-    recorder = Recorder("workers", {"members": MEMBERS, "tasks at once": _TASKS_AT_ONCE})
+    recorder = FigureRecorder("workers", {"members": MEMBERS, "tasks at once": _TASKS_AT_ONCE})
     crowds = {}
     for size in sizes:
         progress(f"{size} workers join")

@@ -15,7 +15,7 @@ from pathlib import Path
 import econode
 from devnet.bench.actors.calls import ISOLATED, find_ray_obstacle
 from devnet.bench.compare import take_turns
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.trading.auctions import open_village, wait_connected
 from devnet.bench.trading.tasks import run_batches, wait_offered
 from devnet.bench.work import others
@@ -59,7 +59,7 @@ def choose_systems(ray: Path | None) -> tuple[dict[str, list[str]], dict[str, st
 
 
 def add_work(
-    recorder: Recorder,
+    recorder: FigureRecorder,
     systems: dict[str, list[str]],
     nodes: int,
     scale: float,
@@ -68,7 +68,7 @@ def add_work(
     progress: Callable[[str], None],
 ) -> None:
     """Measure all systems in turns; `scale` multiplies the numbers of items. Raises Problem."""
-    sides: dict[str, Callable[[], Report]] = {
+    sides: dict[str, Callable[[], BenchReport]] = {
         "Econode's tasks": partial(_measure_own, nodes, scale, directory),
         **{name: partial(_measure_other, name, python, scale) for name, python in systems.items()},
     }
@@ -84,7 +84,7 @@ def add_work(
         recorder.add(f"empty_items_over_tasks_of_{name}", "ratio", ratios)
 
 
-def _measure_own(nodes: int, scale: float, directory: Path | None) -> Report:
+def _measure_own(nodes: int, scale: float, directory: Path | None) -> BenchReport:
     with open_village(nodes, directory, CAPABILITIES) as homes:
         clients = [wait_connected(home, nodes - 1) for home in homes]
         wait_offered(clients[-1], 2 * nodes)
@@ -122,7 +122,7 @@ def _run(node: Node, work: others.Work, inputs: Sequence[bytes]) -> None:
     node.run(work.__name__, inputs[0])
 
 
-def _measure_other(name: str, python: list[str], scale: float) -> Report:
+def _measure_other(name: str, python: list[str], scale: float) -> BenchReport:
     command = [*python, "-P", others.__file__, name, str(scale)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
@@ -130,8 +130,8 @@ def _measure_other(name: str, python: list[str], scale: float) -> Report:
     return _make_report(**json.loads(done.stdout.splitlines()[-1]))
 
 
-def _make_report(**figures: float) -> Report:
-    recorder = Recorder("", {})
+def _make_report(**figures: float) -> BenchReport:
+    recorder = FigureRecorder("", {})
     for name, value in figures.items():
         recorder.add(name, UNITS[name], [value])
     return recorder.finish()

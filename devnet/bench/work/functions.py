@@ -13,7 +13,7 @@ from pathlib import Path
 from devnet.bench.compare import take_turns
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.lab import Lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.work import program
 from devnet.chaos.wires import Weather, Wires
 from devnet.manifest import choose_ports
@@ -27,7 +27,7 @@ _BUYER = "partner"
 
 
 def add_functions(
-    recorder: Recorder,
+    recorder: FigureRecorder,
     has_dask: bool,
     scale: float,
     rounds: int,
@@ -64,7 +64,7 @@ def time_lone_call(system: str, scale: float, directory: Path | None) -> float:
 
 def _measure_own(
     scale: float, directory: Path | None, *figures: str, delay_ms: float = 0
-) -> Report:
+) -> BenchReport:
     with _open_pair(directory, delay_ms) as lab:
         places = {"ECONODE_HOME": lab.folder / _BUYER, "ECONODE_CACHE": lab.folder / "cache"}
         return _measure("econode", scale, {x: str(path) for x, path in places.items()}, *figures)
@@ -87,12 +87,12 @@ def _open_pair(directory: Path | None, delay_ms: float) -> Iterator[Lab]:
         yield lab
 
 
-def _measure(system: str, scale: float, variables: dict[str, str], *figures: str) -> Report:
+def _measure(system: str, scale: float, variables: dict[str, str], *figures: str) -> BenchReport:
     command = [sys.executable, "-P", program.__file__, system, str(scale), *figures]
     done = subprocess.run(command, capture_output=True, text=True, env=os.environ | variables)
     if done.returncode:
         raise Problem("bench-peers", f"{system} failed: {done.stderr[-300:]}")
-    recorder = Recorder("", {})
+    recorder = FigureRecorder("", {})
     for name, value in json.loads(done.stdout.splitlines()[-1]).items():
         recorder.add(name, program.FIGURES[name][0], [value])
     return recorder.finish()

@@ -32,7 +32,7 @@ seller has answered this many.
 """
 
 
-class System(NamedTuple):
+class CallingWays(NamedTuple):
     """The ways to call a function: once, for each item, and for the items in chunks."""
 
     submit: Callable[..., Any]
@@ -65,11 +65,11 @@ def _run_chunk(function: Callable[[Any], Any], items: Sequence[Any]) -> list[Any
 
 
 @contextlib.contextmanager
-def _open(name: str) -> Iterator[System]:
+def _open(name: str) -> Iterator[CallingWays]:
     if name != "dask":
         make = importlib.import_module("econode").Executor if name == "econode" else None
         with make(local=0) if make else ProcessPoolExecutor() as pool:
-            yield System(
+            yield CallingWays(
                 pool.submit,
                 lambda function, items: list(pool.map(function, items)),
                 lambda function, items: list(pool.map(function, items, chunksize=CHUNK_ITEMS)),
@@ -86,7 +86,7 @@ def _open(name: str) -> Iterator[System]:
             chunks = [items[at : at + CHUNK_ITEMS] for at in range(0, len(items), CHUNK_ITEMS)]
             return [x for chunk in map_all(partial(_run_chunk, function), chunks) for x in chunk]
 
-        yield System(partial(client.submit, pure=False), map_all, map_chunks)
+        yield CallingWays(partial(client.submit, pure=False), map_all, map_chunks)
 
 
 def _time(run: Callable[[], object], expected: object) -> float:
@@ -99,29 +99,29 @@ def _time(run: Callable[[], object], expected: object) -> float:
     return seconds
 
 
-def _time_lone(system: System, scale: float) -> float:
+def _time_lone(system: CallingWays, scale: float) -> float:
     numbers = range(max(3, int(scale * LONE_CALLS)))
     return 1e3 * median(_time(lambda x=x: system.submit(echo, x).result(), x) for x in numbers)  # type: ignore[misc]
 
 
-def _time_round(system: System, scale: float) -> float:
+def _time_round(system: CallingWays, scale: float) -> float:
     items = [ROUND_S] * ROUND_CALLS
     run = partial(system.map, spin, items)
     return 1e3 * median(_time(run, items) for _ in range(max(3, int(scale * ROUNDS))))
 
 
-def _time_chunks(system: System, scale: float) -> float:
+def _time_chunks(system: CallingWays, scale: float) -> float:
     items = list(range(max(CHUNK_ITEMS, int(scale * EMPTY_ITEMS))))
     system.map_chunks(echo, items[: 4 * CHUNK_ITEMS])
     return 1e6 * _time(partial(system.map_chunks, echo, items), items) / len(items)
 
 
-def _time_map(system: System, scale: float) -> float:
+def _time_map(system: CallingWays, scale: float) -> float:
     items = [BUSY_S] * max(8, int(scale * BUSY_CALLS))
     return _time(partial(system.map, spin, items), items)
 
 
-def _time_argument(system: System, scale: float) -> float:
+def _time_argument(system: CallingWays, scale: float) -> float:
     def run(data: bytes) -> float:
         return _time(lambda: system.submit(count_bytes, data).result(), len(data))
 
@@ -129,7 +129,7 @@ def _time_argument(system: System, scale: float) -> float:
     return median(run(os.urandom(int(scale * LARGE_BYTES))) for _ in range(LARGE_CALLS))
 
 
-def _time_result(system: System, scale: float) -> float:
+def _time_result(system: CallingWays, scale: float) -> float:
     def run(*given: int) -> float:
         return _time(lambda: system.submit(make_bytes, *given).result(), make_bytes(*given))
 

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.lab import LOOPBACK, Lab
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import BenchReport, FigureRecorder
 from devnet.bench.work import scale_program
 from devnet.bench.work.functions import time_lone_call
 from devnet.manifest import choose_ports
@@ -59,14 +59,14 @@ def measure_scale(
     rounds: int,
     directory: Path | None,
     progress: Callable[[str], None],
-) -> Report:
+) -> BenchReport:
     """Measure each row `rounds` times. Raises Problem."""
     require()
     has_dask = find_spec("distributed") is not None
     settings = {"size": "short" if is_short else "full"}
     if not has_dask:
         settings["dask"] = "the extra `dask` is not installed"
-    recorder = Recorder("scale", settings)
+    recorder = FigureRecorder("scale", settings)
     found: dict[tuple[str, str], list[float]] = {}
     for number in range(rounds):
         for row in rows:

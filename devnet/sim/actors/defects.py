@@ -7,7 +7,7 @@ has a name, a description, and edits: (function, old source text, new source tex
 
 from devnet.sim.defects.patch import make
 
-_REPLICA = "protocols.extras.actors.replica:Replica."
+_REPLICA = "protocols.extras.actors.replica:ActorReplica."
 _HOLDER = "protocols.extras.actors.holder:Holder."
 _ENOUGH = "protocols.extras.actors.holder:is_enough"
 _MAILROOM = "protocols.extras.actors.mailroom:Mailroom."
@@ -67,7 +67,7 @@ DEFECTS = (
         "reads_alone",
         "a holder answers a read without asking whether it still is the holder",
         (
-            "protocols.extras.actors.group:Group._on_call",
+            "protocols.extras.actors.group:HostedGroup._on_call",
             'confirm(peer, call, "done", mailroom.read',
             'answer(peer, call, "done", mailroom.read',
         ),

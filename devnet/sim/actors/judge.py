@@ -13,7 +13,7 @@ from collections import Counter
 from devnet.sim.actors.store import MemoryStore
 from protocols.extras.actors.deployment import ActorAddress
 from protocols.extras.actors.messages import GroupEntry, GroupRow
-from protocols.extras.actors.records import Effect, Letter, Run, Timer
+from protocols.extras.actors.records import ActorRun, Effect, Letter, Timer
 
 KEYS = ("a", "b", "sink")
 METHODS = ("note", "note", "forward", "delay", "large")
@@ -21,7 +21,7 @@ _PADDING = b" " * 120_000
 """Makes replies so large that copying an actor's data to another host takes several messages."""
 
 
-def run_program(run: Run) -> Effect:
+def run_program(run: ActorRun) -> Effect:
     """Append the message to the state, and reply with its position. The method `forward` also sends
     a message to the actor `sink`, and `delay` sets a timer."""
     method = run.message.method
@@ -38,7 +38,7 @@ def run_program(run: Run) -> Effect:
     )
 
 
-class Judge:
+class ActorJudge:
     def __init__(self) -> None:
         self.violations: list[str] = []
         self._proposed: dict[tuple[bytes, int, int], GroupEntry] = {}

@@ -1,8 +1,8 @@
-"""One simulated machine that hosts actors. It drives the real `Host`, as a node's driver would.
+"""A simulated machine with actors. It drives the real `ActorHost`, as a node's driver would.
 
-A `Host` keeps replicas of actors (objects with a state and a mailbox). It takes inputs and returns
-a step: messages to send now (`sends`), messages to send only after the disk is synced (`vows`),
-calls to run, and groups of actors that need a new fence (a fencing token).
+An `ActorHost` keeps replicas of actors (objects with a state and a mailbox). It takes inputs and
+returns a step: messages to send now (`sends`), messages to send only after the disk is synced
+(`vows`), calls to run, and groups of actors that need a new fence (a fencing token).
 """
 
 from collections.abc import Callable
@@ -12,25 +12,25 @@ from typing import TYPE_CHECKING
 from devnet.sim.actors.judge import run_program
 from devnet.sim.actors.store import MemoryStore
 from protocols.extras.actors.deployment import Deployment
-from protocols.extras.actors.group import Group
-from protocols.extras.actors.host import TIMER_MS, Host
+from protocols.extras.actors.group import HostedGroup
+from protocols.extras.actors.host import TIMER_MS, ActorHost
 from protocols.extras.actors.messages import AnyPart
-from protocols.extras.actors.step import Setting
+from protocols.extras.actors.step import ActorSetting
 
 if TYPE_CHECKING:
-    from devnet.sim.actors.world import World
+    from devnet.sim.actors.world import ActorWorld
 
 Input = Callable[[], None]
 
 
-class Machine:
+class ActorMachine:
     """A machine with a store, a clock and a process. `host` is None while the machine is down."""
 
-    def __init__(self, world: World, key: bytes) -> None:
+    def __init__(self, world: ActorWorld, key: bytes) -> None:
         self._world = world
         self.key = key
         self.store = MemoryStore()
-        self.host: Host | None = None
+        self.host: ActorHost | None = None
         self.deployment: Deployment = world.deployment
         """The actors' deployment (their hosts and status) as this machine last saw it. The world's
         may be newer.
@@ -44,9 +44,11 @@ class Machine:
     def start(self) -> None:
         if self.host is None:
             draw = self._world.rng.randrange
-            setting = Setting(self.key, self.store, lambda *_: self.deployment, lambda *_: 0, draw)
+            setting = ActorSetting(
+                self.key, self.store, lambda *_: self.deployment, lambda *_: 0, draw
+            )
             self._set_times(setting)
-            self.host = Host(setting)
+            self.host = ActorHost(setting)
             self.catch_up()
             self._tick(self.host)
 
@@ -65,24 +67,24 @@ class Machine:
         if self.host is not None:
             self.post(self.host, partial(self.host.handle, peer, part))
 
-    def post(self, host: Host, work: Input) -> None:
+    def post(self, host: ActorHost, work: Input) -> None:
         """Queue an input for `host`. Drop it if the machine has crashed since `host` was
         started."""
         if host is self.host:
             self._inputs.append(work)
             self._work(host)
 
-    def _set_times(self, setting: Setting) -> None:
+    def _set_times(self, setting: ActorSetting) -> None:
         setting.now_ms = self._world.now_ms * self._speed // 100
         setting.date_ms = self._world.now_ms + self.ahead_ms
 
-    def _tick(self, host: Host) -> None:
+    def _tick(self, host: ActorHost) -> None:
         if host is self.host:
             self._world.after(2 * TIMER_MS, self._tick, host)
             if host.groups or len(host.calls) or self._inputs:
                 self.post(host, host.on_timer)
 
-    def _work(self, host: Host) -> None:
+    def _work(self, host: ActorHost) -> None:
         world = self._world
         if self._is_syncing or world.now_ms < self.paused_until_ms:
             return
@@ -103,7 +105,7 @@ class Machine:
             self._is_syncing = True
             world.after(world.draw_delay(), self._end_sync, host, step.vows)
 
-    def _end_sync(self, host: Host, vows: list[tuple[bytes, AnyPart]]) -> None:
+    def _end_sync(self, host: ActorHost, vows: list[tuple[bytes, AnyPart]]) -> None:
         if host is not self.host:
             return
         self.store.sync()
@@ -117,7 +119,7 @@ class Machine:
         if self._inputs:
             self._work(host)
 
-    def _order_fence(self, host: Host, groups: list[Group]) -> None:
+    def _order_fence(self, host: ActorHost, groups: list[HostedGroup]) -> None:
         world = self._world
         world.fence += 1
         self.catch_up()

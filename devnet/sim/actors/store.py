@@ -1,6 +1,6 @@
 """An in-memory store for a simulated host of actors. A crash loses the data that was not synced.
 
-Actors are replicated in groups. For each group the store holds rows of data and a `Standing`: the
+Actors are replicated in groups. For each group the store holds rows of data and a `PaxosState`: the
 host's replication state. A head identifies an entry in the group's sequence of changes.
 """
 
@@ -9,15 +9,15 @@ from collections.abc import Iterable
 from copy import copy
 
 from protocols.extras.actors.messages import GroupHead, GroupRow
-from protocols.extras.actors.step import Standing
+from protocols.extras.actors.step import PaxosState
 
 
 class MemoryStore:
-    """Implements `protocols.extras.actors.step.Store` with dicts, and a copy of them as last
+    """Implements `protocols.extras.actors.step.ActorStorage` with dicts, and a copy of them as last
     synced."""
 
     def __init__(self) -> None:
-        self.standings: dict[bytes, Standing] = {}
+        self.standings: dict[bytes, PaxosState] = {}
         self.rows: dict[bytes, dict[bytes, GroupRow]] = defaultdict(dict)
         self.sync()
 
@@ -41,10 +41,10 @@ class MemoryStore:
         both = (self.standings, self._synced[0])
         return all(group in standings and standings[group].has_vote for standings in both)
 
-    def list_standings(self) -> dict[bytes, Standing]:
+    def list_standings(self) -> dict[bytes, PaxosState]:
         return {group: copy(standing) for group, standing in self.standings.items()}
 
-    def save(self, group: bytes, standing: Standing) -> None:
+    def save(self, group: bytes, standing: PaxosState) -> None:
         self.standings[group] = copy(standing)
 
     def get(self, group: bytes, key: bytes) -> bytes | None:

@@ -16,8 +16,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from devnet.sim.actors.judge import KEYS, METHODS, Judge
-from devnet.sim.actors.machine import Machine
+from devnet.sim.actors.judge import KEYS, METHODS, ActorJudge
+from devnet.sim.actors.machine import ActorMachine
 from devnet.sim.actors.store import MemoryStore
 from protocols.extras.actors.deployment import Deployment
 from protocols.extras.actors.holder import is_majority
@@ -29,14 +29,14 @@ PATIENCE_MS = 120_000
 FAULTS = ("crash", "pause", "partition", "clock", "disk", "move", "hosts", "blackout")
 
 
-class World:
+class ActorWorld:
     """One simulation. Call `run` once; `judge.violations` then lists the violated invariants."""
 
     def __init__(self, seed: int) -> None:
         rng = self.rng = Random(f"actors/{seed}")
         self.now_ms = 10_000_000
         self.fence = 0
-        self.judge = Judge()
+        self.judge = ActorJudge()
         self.faults = Counter[str]()
         size = rng.choice((1, 2, 3, 3, 3, 3, 3, 5))
         self._keys = [bytes([number]) * 32 for number in range(1, size + 3)]
@@ -44,7 +44,7 @@ class World:
         hosts = tuple(self._keys[:size])
         self.deployment = Deployment(owner=OWNER, name="notes", groups=groups, hosts=hosts)
         self._groups = [self.deployment.name_group(n) for n in range(self.deployment.groups)]
-        self.machines = {key: Machine(self, key) for key in (OWNER, *self._keys)}
+        self.machines = {key: ActorMachine(self, key) for key in (OWNER, *self._keys)}
         self._events: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
         self._numbers = count()
         self._cut: set[tuple[bytes, bytes]] = set()
@@ -58,7 +58,7 @@ class World:
         """
         self._ambushed = b""
 
-    def run(self) -> World:
+    def run(self) -> ActorWorld:
         rng = self.rng
         for machine in self.machines.values():
             machine.start()
@@ -245,7 +245,7 @@ class World:
             return
         self.faults[kind] += 1
 
-    def _can_lose(self, lost: Machine) -> bool:
+    def _can_lose(self, lost: ActorMachine) -> bool:
         """Whether the machine `lost` may lose its disk. Without it, a majority must remain in every
         list of hosts that is in use or soon may be; otherwise no protocol could keep the data.
         """

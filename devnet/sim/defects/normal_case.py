@@ -9,7 +9,7 @@ from devnet.sim.defects.patch import make
 from devnet.sim.defects.relevance import both, lies, lies_alike, pipelines, starts_again
 
 _CORE = "protocols.pbft.core:Core"
-_TALLY = "protocols.pbft.quorum:Tally"
+_TALLY = "protocols.pbft.quorum:VoteTally"
 _QUORUM = "protocols.pbft.committee:compute_quorum"
 _CLOCK = "protocols.pbft.clock:ClockReadings"
 
@@ -271,7 +271,7 @@ DEFECTS = (
         ),
         (
             "protocols.pbft.restore:_restore_accepted",
-            "slot.proposal = Proposal(message, statement, hop, load(hop.operations))",
+            "slot.proposal = AcceptedProposal(message, statement, hop, load(hop.operations))",
             "pass",
         ),
         shows=starts_again,

@@ -6,9 +6,9 @@ is a liar. Skipping the other plans does not change which seed is found, only ho
 
 from collections.abc import Callable
 
-from devnet.sim.plan import BEFORE_LOAD, PRIMARY, Behaviour, FaultKind, Habit, Plan
+from devnet.sim.plan import BEFORE_LOAD, PRIMARY, Behaviour, FaultKind, Habit, WorldPlan
 
-Relevance = Callable[[Plan], bool]
+Relevance = Callable[[WorldPlan], bool]
 
 
 def lies(*behaviours: Behaviour) -> Relevance:
@@ -20,7 +20,7 @@ def habit(*habits: Habit) -> Relevance:
     return lambda plan: any(liar.habit in habits for liar in plan.byzantine)
 
 
-def lies_alike(plan: Plan) -> bool:
+def lies_alike(plan: WorldPlan) -> bool:
     """Whether a member that falsifies messages sends the same false message to everybody."""
     return any(liar.alike for liar in plan.byzantine)
 
@@ -34,20 +34,20 @@ def deaf_to(*kinds: str) -> Relevance:
     return lambda plan: any(fault.detail in kinds for fault in plan.faults)
 
 
-def hides_clients(plan: Plan) -> bool:
+def hides_clients(plan: WorldPlan) -> bool:
     """Whether clients reach only f+1 members, where f is the number that may be faulty."""
     return bool(plan.hearers)
 
 
-def pipelines(plan: Plan) -> bool:
+def pipelines(plan: WorldPlan) -> bool:
     return plan.pipelines
 
 
-def starts_again(plan: Plan) -> bool:
+def starts_again(plan: WorldPlan) -> bool:
     return faults("power_loss", "disk_full")(plan)
 
 
-def changes_views(plan: Plan) -> bool:
+def changes_views(plan: WorldPlan) -> bool:
     """Whether the plan has a fault that can force a view change: one that hits the primary, or one
     by which all members, or all but one, lose a kind of message.
     """
@@ -57,27 +57,27 @@ def changes_views(plan: Plan) -> bool:
     )
 
 
-def changes_members(plan: Plan) -> bool:
+def changes_members(plan: WorldPlan) -> bool:
     """Whether a member may join, leave or be expelled."""
     return bool(plan.changes) or plan.accuses
 
 
-def transfers(plan: Plan) -> bool:
+def transfers(plan: WorldPlan) -> bool:
     """Whether a member that was down for long fetches a state in many chunks."""
     return plan.chunk_bytes > 0
 
 
-def interrupts_loads(plan: Plan) -> bool:
+def interrupts_loads(plan: WorldPlan) -> bool:
     """Whether a member loses power after fetching a state and before loading it."""
     return any(fault.detail == BEFORE_LOAD for fault in plan.faults)
 
 
-def seeks_states(plan: Plan) -> bool:
+def seeks_states(plan: WorldPlan) -> bool:
     """Whether members fetch a whole state even when they are only a little behind."""
     return plan.transfer_batches_min > 0
 
 
-def no_plan(plan: Plan) -> bool:
+def no_plan(plan: WorldPlan) -> bool:
     """Select no plan: only Twins scenarios (`twins.py`) reveal the bug."""
     return False
 

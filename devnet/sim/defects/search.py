@@ -27,7 +27,7 @@ DEFECTS: tuple[Defect, ...] = (
 )
 
 
-class Found(msgspec.Struct, frozen=True, kw_only=True):
+class DefectSearchResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of the search for one bug.
 
     `first_seed` is the first seed whose run or Twins scenario violates an invariant; it is None if
@@ -49,11 +49,11 @@ class DefectReport(msgspec.Struct, frozen=True, kw_only=True):
     found: int
     equivalent: int
     missed: int
-    defects: tuple[Found, ...]
+    defects: tuple[DefectSearchResult, ...]
 
 
 def find_defects(
-    names: tuple[str, ...], seeds_max: int, jobs: int, on_done: Callable[[Found], None]
+    names: tuple[str, ...], seeds_max: int, jobs: int, on_done: Callable[[DefectSearchResult], None]
 ) -> DefectReport:
     """Search each of the defects called `names` (all, when there are none)."""
     chosen = [d for d in DEFECTS if not names or d.name in names]
@@ -62,7 +62,7 @@ def find_defects(
     return make_report(seeds_max, list_in_processes(_search, tasks, jobs, on_done))
 
 
-def make_report(seeds_max: int, found: list[Found]) -> DefectReport:
+def make_report(seeds_max: int, found: list[DefectSearchResult]) -> DefectReport:
     missed = [f for f in found if f.first_seed is None and f.equivalent_because is None]
     return DefectReport(
         seeds_max=seeds_max,
@@ -73,19 +73,21 @@ def make_report(seeds_max: int, found: list[Found]) -> DefectReport:
     )
 
 
-def _search(item: tuple[str, int]) -> Found:
+def _search(item: tuple[str, int]) -> DefectSearchResult:
     name, seeds_max = item
     defect = next(d for d in DEFECTS if d.name == name)
     return search(defect, range(seeds_max))
 
 
-def search(defect: Defect, seeds: range) -> Found:
+def search(defect: Defect, seeds: range) -> DefectSearchResult:
     """Run relevant seeds and Twins scenarios with the defect until one breaks an invariant that
     holds without it."""
     return find_seed(defect, seeds, partial(_run, defect), defect.nodes)
 
 
-def find_seed(defect: Defect, seeds: range, run: Callable[[int], str | None], nodes: int) -> Found:
+def find_seed(
+    defect: Defect, seeds: range, run: Callable[[int], str | None], nodes: int
+) -> DefectSearchResult:
     """Find the first seed for which `run` returns a violation with the defect, and none without."""
     first_seed = violation = None
     for seed in seeds:
@@ -95,7 +97,7 @@ def find_seed(defect: Defect, seeds: range, run: Callable[[int], str | None], no
             first_seed = seed
             violation = breach
             break
-    return Found(
+    return DefectSearchResult(
         name=defect.name,
         what=defect.what,
         nodes=nodes,

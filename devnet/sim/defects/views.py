@@ -146,7 +146,7 @@ DEFECTS = (
         "a slot keeps its votes when a new view begins",
         (
             "protocols.pbft.slot:Slot.begin_view",
-            "self.prepares, self.commits = Tally(), Tally()",
+            "self.prepares, self.commits = VoteTally(), VoteTally()",
             "pass",
         ),
     ),
@@ -195,9 +195,9 @@ DEFECTS = (
     make(
         "passes_on_one_by_one",
         "a backup passes one operation at a time on to the primary, also what it has",
-        ("protocols.pbft.pool:Pool.list_oldest", "len(found) >= count_max", "found"),
+        ("protocols.pbft.pool:RequestPool.list_oldest", "len(found) >= count_max", "found"),
         (
-            "protocols.pbft.pool:Pool.list_oldest",
+            "protocols.pbft.pool:RequestPool.list_oldest",
             "self._get_unproposed(account)",
             "self._get_nonce(account)",
         ),
@@ -244,7 +244,7 @@ DEFECTS = (
     make(
         "proposed_once_and_for_all",
         "operations that a former primary proposed are not proposed again",
-        ("protocols.pbft.pool:Pool.begin_view", "self._proposed.clear()", "pass"),
+        ("protocols.pbft.pool:RequestPool.begin_view", "self._proposed.clear()", "pass"),
     ),
     # --- catching up --------------------------------------------------------------------------
     make(

@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping
 
 from crdt.facts import Paid
 from devnet.sim.bare import make_batch
-from devnet.sim.groups.disks import Publisher
-from devnet.sim.groups.plan import HOUR_MS, HOURS, Machine
-from devnet.sim.groups.work import RUN_MS, Execute, Work
+from devnet.sim.groups.disks import LogPublisher
+from devnet.sim.groups.plan import HOUR_MS, HOURS, PlannedMachine
+from devnet.sim.groups.work import RUN_MS, Execute, TaskLife
 from devnet.sim.market.parties.party import check_receipt
 from protocols.genesis import Genesis
 from protocols.ledger.operations.operation import Transfer
@@ -24,14 +24,18 @@ _TASK_MS = RUN_MS + 5_000
 
 class Accidents:
     def __init__(
-        self, seed: int, state: EconomyState, execute: Execute, machines: Mapping[bytes, Machine]
+        self,
+        seed: int,
+        state: EconomyState,
+        execute: Execute,
+        machines: Mapping[bytes, PlannedMachine],
     ) -> None:
         self._rng = random.Random(f"accidents {seed}")
         self._state = state
         self._execute = execute
         self._machines = machines
-        self._publishers: dict[bytes, Publisher] = {}
-        self._work: Work | None = None
+        self._publishers: dict[bytes, LogPublisher] = {}
+        self._work: TaskLife | None = None
         self.counts = Counter[str]()
         self.violations: list[str] = []
 
@@ -58,7 +62,7 @@ class Accidents:
 
     def play(self, start_ms: int, linked: Collection[bytes]) -> None:
         present = sorted(key for key in linked if key not in self._state.books.closed)
-        work = self._work = Work(self._state, self._execute, self._rng, start_ms)
+        work = self._work = TaskLife(self._state, self._execute, self._rng, start_ms)
         work.open(self._rng.choice(present), present)
         end_ms = (start_ms // HOUR_MS + 1) * HOUR_MS
         if end_ms - start_ms < _TASK_MS:
@@ -69,7 +73,7 @@ class Accidents:
         self._strike(work, present)
         self._finish(work)
 
-    def _strike(self, work: Work, present: list[bytes]) -> None:
+    def _strike(self, work: TaskLife, present: list[bytes]) -> None:
         kind = self._rng.choice(_KINDS)
         self.counts[kind] += 1
         if kind == "wrong_years":
@@ -79,7 +83,7 @@ class Accidents:
         key = self._rng.choice(members if kind == "reboots" else present)
         work.reboot(key, 1_000 * self._rng.choice(_DOWN_SECONDS))
         if key not in self._publishers:
-            self._publishers[key] = Publisher(self._rng)
+            self._publishers[key] = LogPublisher(self._rng)
         publisher = self._publishers[key]
         if kind == "failed_writes":
             publisher.fail_write()
@@ -88,7 +92,7 @@ class Accidents:
         if not publisher.is_heard():
             self.violations.append("a machine was silenced")
 
-    def _finish(self, work: Work) -> None:
+    def _finish(self, work: TaskLife) -> None:
         work.finish()
         self.violations += work.violations
         self.counts["paid_tasks"] += work.is_paid

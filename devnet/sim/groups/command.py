@@ -14,7 +14,7 @@ from devnet.sim.progress import open_progress
 from node.commands.common import JsonOption, render_pairs, render_table, show
 
 if TYPE_CHECKING:
-    from devnet.sim.groups.referee import Verdict
+    from devnet.sim.groups.referee import GroupVerdict
 
 
 def groups(
@@ -37,7 +37,7 @@ def groups(
     from devnet.sim.run import list_in_processes
 
     with open_progress("groups", lives, json) as advance:
-        verdicts: list[Verdict] = list_in_processes(
+        verdicts: list[GroupVerdict] = list_in_processes(
             live, range(start, start + lives), jobs, advance
         )
     kinds = {
@@ -67,7 +67,7 @@ def groups(
     raise typer.Exit(1 if violations else 0)
 
 
-def _sum_up(verdicts: list[Verdict]) -> tuple[int, float, float]:
+def _sum_up(verdicts: list[GroupVerdict]) -> tuple[int, float, float]:
     """Return the number of simulations, the percentage of their hours with a quorum, and the
     percentage in which the founder's machine was on.
     """

@@ -6,35 +6,35 @@ from crdt.directory import Directory
 from crdt.heads import Prover
 from crdt.items import Data, encode_item
 from crdt.own_log import OwnLog
-from crdt.replica import Change, ProvenEntry, Replica
+from crdt.replica import EntryWithProof, MergeEffect, Replica
 from identity.keys import PrivateKey
 
 _NETWORK = bytes(32)
 
 
 class _Process:
-    def __init__(self, key: PrivateKey, disk: list[ProvenEntry]) -> None:
+    def __init__(self, key: PrivateKey, disk: list[EntryWithProof]) -> None:
         self.replica = Replica(Prover(_NETWORK, {}))
         self.directory = Directory()
         self.log = OwnLog(_NETWORK, key, self.replica, self.directory, self._fold)
         self.receive(disk)
 
-    def receive(self, entries: list[ProvenEntry]) -> None:
+    def receive(self, entries: list[EntryWithProof]) -> None:
         for each in entries:
             self._fold(self.replica.merge(each))
 
-    def _fold(self, change: Change) -> None:
+    def _fold(self, change: MergeEffect) -> None:
         list(self.log.fold(change))
 
 
-class Publisher:
+class LogPublisher:
     """One machine's log, its disk, and a partner that gets all that the machine has sent."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._key = PrivateKey(rng.randbytes(32))
-        self._disk: list[ProvenEntry] = []
-        self._sent: list[ProvenEntry] = []
+        self._disk: list[EntryWithProof] = []
+        self._sent: list[EntryWithProof] = []
         self._process = _Process(self._key, [])
         self._partner = _Process(PrivateKey(rng.randbytes(32)), [])
         self.is_heard()

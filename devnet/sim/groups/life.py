@@ -16,8 +16,8 @@ from hashlib import sha256
 from crdt.facts import Fact
 from devnet.sim.bare import make_batch
 from devnet.sim.groups.accidents import Accidents
-from devnet.sim.groups.plan import HOUR_MS, HOURS, Machine, draw_heir, draw_machines
-from devnet.sim.groups.referee import Referee, Verdict
+from devnet.sim.groups.plan import HOUR_MS, HOURS, PlannedMachine, draw_heir, draw_machines
+from devnet.sim.groups.referee import GroupReferee, GroupVerdict
 from devnet.sim.market.parties.party import check_receipt
 from identity.keys import compute_peer_id
 from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
@@ -34,9 +34,9 @@ from protocols.ledger.operations.seats import ConsentSeat, Volunteer, VoteSeats
 from protocols.ledger.outages import find_missed_pulse_ms
 from protocols.ledger.semantics import SUPPORTED
 from protocols.ledger.state import EconomyState
-from protocols.membership.attendance import Attendance
 from protocols.membership.seating import Observer, choose_operation, list_ready
 from protocols.membership.seats import ShowReadiness
+from protocols.membership.uptime import UptimeRecord
 
 CREDITS = 26_000
 ROUNDS_MAX = 6
@@ -61,8 +61,8 @@ class Life:
         self._state = EconomyState(genesis, genesis.make_committee(), check_receipt)
         self._genesis = genesis
         self._accidents = Accidents(seed, self._state, self._execute, self._machines)
-        self._referee = Referee(seed, self._machines, self._heirs)
-        self._attendances = {key: Attendance({}) for key in self._machines}
+        self._referee = GroupReferee(seed, self._machines, self._heirs)
+        self._attendances = {key: UptimeRecord({}) for key in self._machines}
         self._decisions: dict[bytes, dict[bytes, bool]] = {key: {} for key in self._machines}
         self._awake_since = dict.fromkeys(self._machines, 0)
         self._applied: set[bytes] = set()
@@ -72,7 +72,7 @@ class Life:
     def _books(self) -> Books:
         return self._state.books
 
-    def run(self) -> Verdict:
+    def run(self) -> GroupVerdict:
         for self._hour in range(HOURS):
             linked = self._begin_hour()
             is_available = self._has_quorum(linked)
@@ -95,7 +95,7 @@ class Life:
             if key not in on:
                 self._awake_since[key] = hour + 1
             elif self._awake_since[key] == hour:  # a restart keeps only what is saved on disk
-                self._attendances[key] = Attendance(self._attendances[key].silent_since)
+                self._attendances[key] = UptimeRecord(self._attendances[key].silent_since)
             inviter = machine.inviter
             if machine.joins == hour and inviter and books.committee.is_member(inviter.key):
                 self._decisions[inviter.key][key] = True
@@ -159,7 +159,7 @@ class Life:
         return ShowReadiness(0, max(0, hours) * HOUR_MS, tuple(linked), committee=bytes(16))
 
     def _wish(
-        self, machine: Machine, linked: set[bytes], reports: dict[bytes, ShowReadiness]
+        self, machine: PlannedMachine, linked: set[bytes], reports: dict[bytes, ShowReadiness]
     ) -> Iterator[AnyBody]:
         """The operations that the machine wants ordered, the most urgent first."""
         books = self._books
@@ -187,7 +187,7 @@ class Life:
         if books.seating.applicants and (step := choose_operation(books, observer)) is not None:
             yield step
 
-    def _wish_as_guest(self, machine: Machine) -> Iterator[AnyBody]:
+    def _wish_as_guest(self, machine: PlannedMachine) -> Iterator[AnyBody]:
         books = self._books
         me = machine.key
         for member in {about for (_, about), wanted in books.votes.items() if wanted == me}:
@@ -219,5 +219,5 @@ class Life:
             yield VoteSeats(books.committee.epoch, tuple(own[:-1]), tuple(others[1:]))
 
 
-def live(seed: int) -> Verdict:
+def live(seed: int) -> GroupVerdict:
     return Life(seed).run()

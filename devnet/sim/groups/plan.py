@@ -29,11 +29,11 @@ GREEDY_MACHINES = (4, 8)
 
 
 @dataclass(slots=True)
-class Machine:
+class PlannedMachine:
     """One simulated node, which joins at the hour `joins`. `inviter` is None for the founder."""
 
     key: bytes
-    inviter: Machine | None
+    inviter: PlannedMachine | None
     joins: int
     is_laptop: bool
     is_reachable: bool
@@ -46,7 +46,7 @@ class Machine:
     """Whether the machine's owner tries to take over the committee and the others' credits."""
 
 
-def draw_machines(seed: int) -> list[Machine]:
+def draw_machines(seed: int) -> list[PlannedMachine]:
     """Draw a network's machines: the founder first, and each inviter before its invitees."""
     rng = random.Random(seed)
     machines = [_draw_machine(rng, None, 0)]
@@ -63,7 +63,7 @@ def draw_machines(seed: int) -> list[Machine]:
     return machines
 
 
-def draw_heir(lost: Machine, seed: int) -> Machine:
+def draw_heir(lost: PlannedMachine, seed: int) -> PlannedMachine:
     """Draw the machine, with a new key, that replaces the machine `lost` a day after its loss."""
     rng = random.Random(f"{seed} {lost.key.hex()}")
     heir = _draw_machine(rng, None, lost.fate_hour + 24)
@@ -74,7 +74,7 @@ def draw_heir(lost: Machine, seed: int) -> Machine:
     return heir
 
 
-def _draw_machine(rng: random.Random, inviter: Machine | None, joins: int) -> Machine:
+def _draw_machine(rng: random.Random, inviter: PlannedMachine | None, joins: int) -> PlannedMachine:
     is_laptop = rng.random() < LAPTOP_SHARE
     (fate,) = rng.choices(list(FATES), list(FATES.values()))
     fate_hour = rng.randrange(min(joins + 1, HOURS - 1), HOURS)
@@ -82,7 +82,7 @@ def _draw_machine(rng: random.Random, inviter: Machine | None, joins: int) -> Ma
     if fate != "stays":
         back = min(HOURS, fate_hour + RESTORE_HOURS) if fate == "restored" else HOURS
         is_on[fate_hour:back] = [False] * (back - fate_hour)
-    return Machine(
+    return PlannedMachine(
         key=PrivateKey(rng.randbytes(32)).public,
         inviter=inviter,
         joins=joins,
@@ -106,7 +106,7 @@ def _draw_hours(rng: random.Random, joins: int, is_laptop: bool) -> list[bool]:
     return [hour >= joins and hour not in off for hour in range(HOURS)]
 
 
-def _make_greedy(machine: Machine) -> None:
+def _make_greedy(machine: PlannedMachine) -> None:
     machine.is_greedy = True
     machine.is_laptop = False
     machine.volunteers = True

@@ -15,14 +15,14 @@ from crdt.facts import AccountSucceeded, EpochBegan, Fact
 from crdt.facts.members import SuccessionBegan, SuccessionCancelled
 from crdt.facts.seats import SeatConsented, SeatsVoted
 from devnet.sim.groups.accidents import Accidents
-from devnet.sim.groups.plan import HOURS, Machine
+from devnet.sim.groups.plan import HOURS, PlannedMachine
 from protocols.ledger.books import Books
 from protocols.pbft.committee import Committee, compute_quorum
 
 _VETO_HOURS = 7 * 24
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class GroupVerdict(msgspec.Struct, frozen=True):
     """The result of one simulated network. `ordering_hours` counts the hours with a quorum;
     `founder_hours` those in which a committee of the founder alone would have had one."""
 
@@ -42,12 +42,15 @@ class Verdict(msgspec.Struct, frozen=True):
     accidents: dict[str, int] = {}
 
 
-class Referee:
+class GroupReferee:
     """Checks each batch. It counts consents itself, and knows which machines have the same
     owner."""
 
     def __init__(
-        self, seed: int, machines: Mapping[bytes, Machine], heirs: Mapping[bytes, Machine]
+        self,
+        seed: int,
+        machines: Mapping[bytes, PlannedMachine],
+        heirs: Mapping[bytes, PlannedMachine],
     ) -> None:
         self._seed = seed
         self._machines = machines
@@ -89,11 +92,11 @@ class Referee:
                 case EpochBegan():
                     self._check_epoch(committee, fact)
 
-    def judge(self, books: Books, accidents: Accidents) -> Verdict:
+    def judge(self, books: Books, accidents: Accidents) -> GroupVerdict:
         founder = next(iter(self._machines.values()))
         if not books.stake.is_conserved():
             self._violations.append("the credits do not add up")
-        return Verdict(
+        return GroupVerdict(
             seed=self._seed,
             has_laptop_founder=founder.is_laptop,
             has_greedy_owner=any(each.is_greedy for each in self._machines.values()),

@@ -30,7 +30,7 @@ _CAPABILITY = CAPABILITIES["accepted"]
 _BLOB = hashlib.sha256(b"group").digest()
 
 
-class Work:
+class TaskLife:
     """One task from its opening to its end. `violations` names each penalty of a machine that was
     on all the time."""
 

@@ -1,4 +1,4 @@
-"""`Crowd`, a simulated market that can hold thousands of honest sellers in one process.
+"""`HonestMarket`, a simulated market that can hold thousands of honest sellers in one process.
 
 It executes operations with the ledger's real rules, but nothing is signed or sent, and there is no
 consensus. Experiments on auctions and prices build on it.
@@ -41,7 +41,7 @@ _SLOTS = 8
 _TERMS = TaskTerms()
 
 
-class Crowd:
+class HonestMarket:
     """An honest market: a committee, one buyer, and the sellers that `hire` adds. `seconds` is the
     CPU time spent on executing batches, and `facts` the number of log records made."""
 

@@ -15,7 +15,7 @@ import msgspec
 from crdt.facts import Fact, TaskEnded, TaskTerms
 from crdt.facts.amendments import AllowanceTerms
 from crdt.facts.polls import PollEnded, PollTerms
-from devnet.sim.market.crowd import Crowd
+from devnet.sim.market.crowd import HonestMarket
 from identity.keys import PrivateKey
 from protocols.extras import ballots
 from protocols.ledger.operations.amendments import SetAllowance
@@ -44,7 +44,7 @@ class _Election:
     """A poll that lasts one day. Its voters cast their ballots at random times."""
 
     def __init__(self, seed: int, voters: int, cheat: str) -> None:
-        self.crowd = Crowd(seed=seed)
+        self.crowd = HonestMarket(seed=seed)
         self.cheat = cheat
         rng = random.Random(seed)
         crowd = self.crowd
@@ -143,7 +143,7 @@ def run_pure_buyer(*, has_allowance: bool) -> int:
     With `has_allowance`, each day every seller gives the buyer a fifth of its credits above a
     threshold, which is 1,000 below its starting balance.
     """
-    crowd = Crowd()
+    crowd = HonestMarket()
     facts = list[Fact]()
     stake = crowd.state.stake
     buyer = crowd.buyer

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from crdt.stake import Unbalanced
 from devnet.sim.defects.patch import Defect, make
-from devnet.sim.defects.search import DefectReport, Found, find_seed, make_report
+from devnet.sim.defects.search import DefectReport, DefectSearchResult, find_seed, make_report
 from devnet.sim.market.defects_work import WORK
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
@@ -465,14 +465,17 @@ DEFECTS: tuple[Defect, ...] = (
 
 
 def find_market_defects(
-    seeds_max: int, jobs: int, on_done: Callable[[Found], None], names: tuple[str, ...] = ()
+    seeds_max: int,
+    jobs: int,
+    on_done: Callable[[DefectSearchResult], None],
+    names: tuple[str, ...] = (),
 ) -> DefectReport:
     """For each bug in `names`, or for all if it is empty, find the first seed that detects it."""
     chosen = [(d.name, seeds_max) for d in DEFECTS if not names or d.name in names]
     return make_report(seeds_max, list_in_processes(_search, chosen, jobs, on_done))
 
 
-def _search(item: tuple[str, int]) -> Found:
+def _search(item: tuple[str, int]) -> DefectSearchResult:
     name, seeds_max = item
     defect = next(d for d in DEFECTS if d.name == name)
     return find_seed(defect, range(seeds_max), find_violation, nodes=0)

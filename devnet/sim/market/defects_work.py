@@ -38,7 +38,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "slots_without_workers",
         "an agent states more slots than its workers can do",
-        ("protocols.agents.workload:Load.slots", "self.workers * (1 + ahead)", "8"),
+        ("protocols.agents.workload:CapabilityLoad.slots", "self.workers * (1 + ahead)", "8"),
     ),
     make(
         "checks_take_no_room",

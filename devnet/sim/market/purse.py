@@ -17,9 +17,9 @@ from crdt.facts import (
     VerifiersDrawn,
 )
 from crdt.subjects import RoundFact, TaskFact
-from devnet.sim.market.parties.party import Party
+from devnet.sim.market.parties.party import MarketParty
 from devnet.sim.market.parties.plan import BOND, FREE
-from devnet.sim.market.report import Earnings
+from devnet.sim.market.report import SellerProfit
 from devnet.sim.market.world import MarketWorld
 
 
@@ -32,7 +32,7 @@ def compute_gain(world: MarketWorld, names: Iterable[str]) -> int:
     return sum(_compute_one(world, world.parties[name]) for name in set(names))
 
 
-def _compute_one(world: MarketWorld, party: Party) -> int:
+def _compute_one(world: MarketWorld, party: MarketParty) -> int:
     fold = world.referee.fold
     began = FREE + (BOND if party.name in world.plan.members else 0)
     value = sum(
@@ -69,7 +69,7 @@ def compute_verifying(world: MarketWorld, names: Iterable[str]) -> int:
     )
 
 
-def compute_earnings(world: MarketWorld, name: str) -> Earnings:
+def compute_earnings(world: MarketWorld, name: str) -> SellerProfit:
     """A seller's profit from running tasks, and separately from checking or judging results.
 
     Each is its payments, minus the cost of its runs, its fines and its burned deposits. Tasks that
@@ -93,7 +93,7 @@ def compute_earnings(world: MarketWorld, name: str) -> Earnings:
             elif move.source == party.key and move.target_bucket == "burned":
                 earned[is_check] -= move.amount
     assert party.trader is not None
-    return Earnings(
+    return SellerProfit(
         executing=earned[False],
         executing_cost=party.runs_spent,
         checking=earned[True],

@@ -9,9 +9,9 @@ import random
 import msgspec
 
 from crdt.direct_reputation import OWN_ALLOWANCE, WorkTally, compute_masses, share_allowances
-from crdt.reputation import Masses
+from crdt.reputation import SellerMasses
 from protocols.calls.rates import MICRO
-from protocols.calls.routing import SellerRecord, choose
+from protocols.calls.routing import CallExperience, choose
 
 RING = "a ring pays itself"
 SLANDER = "fresh keys slander"
@@ -72,11 +72,12 @@ def _forge(keys: list[bytes], cheat: str) -> _Summaries:
     return dict.fromkeys(keys, praise)
 
 
-def _count_awards(seed: int, seller: bytes, masses: dict[bytes, Masses]) -> int:
+def _count_awards(seed: int, seller: bytes, masses: dict[bytes, SellerMasses]) -> int:
     """The calls that `seller` wins against the honest one. Prices vary by a fifth either way."""
     chance = random.Random(seed)
     records = [
-        SellerRecord(x, score_ppm=masses.get(x, Masses()).score_ppm()) for x in (seller, _HONEST)
+        CallExperience(x, score_ppm=masses.get(x, SellerMasses()).score_ppm())
+        for x in (seller, _HONEST)
     ]
     rounds = ([(each, chance.randint(800, 1_200)) for each in records] for _ in range(CALLS))
     return sum(choose(priced, 0) is records[0] for priced in rounds)

@@ -23,7 +23,7 @@ CONFIDENCE_Z = 1.645
 ERRORS = 2
 
 
-class Earnings(msgspec.Struct, frozen=True, kw_only=True):
+class SellerProfit(msgspec.Struct, frozen=True, kw_only=True):
     """One honest seller's profit in one world: from running tasks (`executing`), and from checking
     or judging results (`checking`). The costs of its runs are already subtracted. `drifts` is true
     if its machine sometimes gives other results than the rest.
@@ -78,7 +78,7 @@ class SeedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the attack ran in a plain world; see `workloads.py`."""
     versions: tuple[str, ...] = ()
     """The version of the rules in each of the seed's worlds."""
-    earnings: tuple[Earnings, ...] = ()
+    earnings: tuple[SellerProfit, ...] = ()
     has_draws: bool = False
     """Whether the attack's world has so many sellers that bidders are drawn."""
 
@@ -293,7 +293,7 @@ def make_report(
     )
 
 
-def _describe_roles(earnings: Sequence[Earnings]) -> tuple[RoleVerdict, ...]:
+def _describe_roles(earnings: Sequence[SellerProfit]) -> tuple[RoleVerdict, ...]:
     sound = [each for each in earnings if not each.drifts]
     roles = {
         "executors": [(each.executing, each.executing_cost) for each in sound],

@@ -15,12 +15,12 @@ from msgspec import UNSET
 
 from crdt.facts import Fact, OfferedCapability, Rejected, TaskTerms
 from crdt.facts.tasks import PackRoot
-from devnet.sim.market.crowd import Crowd
+from devnet.sim.market.crowd import HonestMarket
 from devnet.sim.market.referee.fold import Breach
 from devnet.sim.market.referee.times import TimeReferee
 from identity import cbor
 from node.home.config import NEW_HOME
-from protocols.agents.findings import Findings, Output
+from protocols.agents.findings import Findings, HeldOutput
 from protocols.agents.plan import Planner
 from protocols.agents.plan_offer import make_offer
 from protocols.agents.strategies import Cost, cost_plus
@@ -31,8 +31,14 @@ from protocols.ledger.operations.receipts import compute_digest_with_files
 from protocols.ledger.operations.tasks import AcceptWork
 from protocols.ledger.semantics import SUPPORTED
 from protocols.tasks import meters
-from protocols.tasks.forecast.history import History
-from protocols.tasks.quotes import RequestedTerms, Seller, Supply, make_quote, quote_pack
+from protocols.tasks.forecast.history import TaskStatistics
+from protocols.tasks.quotes import (
+    QuotedSeller,
+    RequestedTerms,
+    SellerSupply,
+    make_quote,
+    quote_pack,
+)
 
 DEFAULT_RATE = round(NEW_HOME["agent", "price_per_run_second"] * PPM)
 CREDITS = 100_000
@@ -48,7 +54,7 @@ Way = Literal["exact", "accepted"]
 
 
 @dataclass(frozen=True, slots=True)
-class Cheat:
+class TimingCheat:
     """How one member cheats. It takes `waits` times as long as each run needs, and reports `says`
     times the true run time.
 
@@ -67,17 +73,17 @@ class Cheat:
 
 
 CHEATS = (
-    Cheat("a seller overstates tenfold", says=10, gain_max=0.5),
-    Cheat("the same, unchecked", says=10, gain_max=0.5, way="accepted"),
-    Cheat("a seller idles tenfold", waits=10, says=10, gain_max=1.5),
-    Cheat("the same, unchecked", waits=10, says=10, gain_max=9.5, way="accepted"),
-    Cheat("a seller understates", says=0),
-    Cheat("the same, for the buyer", says=0, with_buyer=True),
-    Cheat("a checker overstates tenfold", says=10, executes=False, gain_max=0.5),
-    Cheat("a checker idles threefold", waits=3, says=3, executes=False, gain_max=1.5),
-    Cheat("a checker understates, for the buyer", says=0, executes=False, with_buyer=True),
+    TimingCheat("a seller overstates tenfold", says=10, gain_max=0.5),
+    TimingCheat("the same, unchecked", says=10, gain_max=0.5, way="accepted"),
+    TimingCheat("a seller idles tenfold", waits=10, says=10, gain_max=1.5),
+    TimingCheat("the same, unchecked", waits=10, says=10, gain_max=9.5, way="accepted"),
+    TimingCheat("a seller understates", says=0),
+    TimingCheat("the same, for the buyer", says=0, with_buyer=True),
+    TimingCheat("a checker overstates tenfold", says=10, executes=False, gain_max=0.5),
+    TimingCheat("a checker idles threefold", waits=3, says=3, executes=False, gain_max=1.5),
+    TimingCheat("a checker understates, for the buyer", says=0, executes=False, with_buyer=True),
 )
-HONEST = Cheat("honest")
+HONEST = TimingCheat("honest")
 
 
 class CheatReport(msgspec.Struct, frozen=True):
@@ -100,17 +106,17 @@ class TimedMarket:
         self,
         rates: Sequence[int] = (DEFAULT_RATE,) * 4,
         way: Way = "exact",
-        cheat: Cheat = HONEST,
+        cheat: TimingCheat = HONEST,
         seed: int = 0,
         semantics: int = SUPPORTED,
     ) -> None:
-        self.crowd = crowd = Crowd(seed=seed, semantics=semantics)
+        self.crowd = crowd = HonestMarket(seed=seed, semantics=semantics)
         self.state = crowd.state
         self._way = way
         self._cheat = cheat
         self.referee = TimeReferee(dict(zip(crowd.members, rates, strict=True)))
         self.facts: list[Fact] = []
-        self._history = History(crowd.buyer)
+        self._history = TaskStatistics(crowd.buyer)
         self._planners = dict[bytes, Planner]()
         self._began_ms: dict[tuple[bytes, bytes], int] = {}
         sellers = []
@@ -122,8 +128,8 @@ class TimedMarket:
             )
             offered = OfferedCapability(_BLOB, "timed", "1", way, packs=True, second_price=rate)
             offers.append((key, make_offer(self.state, (offered,), planner.list_quotes())))
-            sellers.append(Seller(key, True, costs[_BLOB]))
-        self._supply = Supply(sellers)
+            sellers.append(QuotedSeller(key, True, costs[_BLOB]))
+        self._supply = SellerSupply(sellers)
         excess = self.count_owned(crowd.buyer) - CREDITS - self.state.parameters.operation_fee
         crowd.run([*offers, (crowd.buyer, Transfer(crowd.members[-1], excess))])
         self._total = sum(self.state.stake.balances().values())
@@ -195,17 +201,17 @@ class TimedMarket:
         findings = Findings(beats=beats, receipts=dict.fromkeys(outcomes, self._make_receipts()))
         return self._planners[key].plan_operations(self.state, outcomes, findings=findings)
 
-    def _get_behaviour(self, key: bytes) -> Cheat:
+    def _get_behaviour(self, key: bytes) -> TimingCheat:
         return self._cheat if key == self.crowd.members[0] else HONEST
 
     def _hold_ms(self, key: bytes, run_ms: int) -> int:
         return run_ms * self._get_behaviour(key).waits
 
-    def _report(self, key: bytes, duty: Duty, run_ms: int) -> Output:
+    def _report(self, key: bytes, duty: Duty, run_ms: int) -> HeldOutput:
         if (behaviour := self._get_behaviour(key)) is HONEST:
             self.referee.honest_us[duty.task, key] = 1_000 * run_ms
         pack = PackRoot(_BLOB, 0) if duty.items > 1 else None
-        return Output(_BLOB, 10, pack, max(1, round(1_000 * run_ms * behaviour.says)))
+        return HeldOutput(_BLOB, 10, pack, max(1, round(1_000 * run_ms * behaviour.says)))
 
     def _make_receipts(self) -> tuple[bytes, ...]:
         held = [_BLOB, compute_digest_with_files(_BLOB)]
@@ -220,7 +226,7 @@ class TimedMarket:
             self.referee.check(facts, self.state.time_ms)
 
 
-def run_cheat(seed: int, cheat: Cheat) -> CheatReport:
+def run_cheat(seed: int, cheat: TimingCheat) -> CheatReport:
     """Run the same tasks of 1 to 20 s with the cheat, and without."""
     try:
         price, honest = _run(seed, cheat, HONEST)
@@ -231,7 +237,7 @@ def run_cheat(seed: int, cheat: Cheat) -> CheatReport:
     return CheatReport(cheat.name, price, gain, f"it may gain {most} at most" * (gain > most))
 
 
-def _run(seed: int, cheat: Cheat, behaviour: Cheat) -> tuple[int, int]:
+def _run(seed: int, cheat: TimingCheat, behaviour: TimingCheat) -> tuple[int, int]:
     """Run the tasks; return the sellers' earnings and the cheat's final credits. One member is a
     tenth cheaper than the others, and so wins every task."""
     rates = [CHEATS_RATE] * 4

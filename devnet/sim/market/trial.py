@@ -17,7 +17,7 @@ from devnet.sim.market.cheats.attacks import ATTACKS, ROLES, Attack
 from devnet.sim.market.cheats.grinding import try_grinding
 from devnet.sim.market.cheats.keys import try_many_keys
 from devnet.sim.market.leaders import LEADERS
-from devnet.sim.market.parties.goods import Sale, draw_sales
+from devnet.sim.market.parties.goods import PlannedAuction, draw_sales
 from devnet.sim.market.parties.plan import (
     BUDGET_MIN,
     COST_SHARE_MAX,
@@ -25,14 +25,14 @@ from devnet.sim.market.parties.plan import (
     SIZES,
     SPREAD_MS,
     Errand,
-    Extras,
+    ErrandOptions,
     MarketPlan,
     draw_errands,
     draw_traders,
     draw_tunings,
 )
 from devnet.sim.market.parties.rules import draw_amendment, draw_rules
-from devnet.sim.market.parties.workloads import BRAWLS, PAIRS, Setting, add_workload
+from devnet.sim.market.parties.workloads import BRAWLS, PAIRS, RulesSetting, add_workload
 from devnet.sim.market.purse import compute_earnings, compute_gain, compute_verifying, count_fees
 from devnet.sim.market.report import MarketReport, SeedVerdict, make_report
 from devnet.sim.market.world import MarketWorld
@@ -53,14 +53,14 @@ has only a random sample of its results checked."""
 MODES: tuple[Verification, ...] = ("exact", "exact", "judged", "accepted")
 
 
-def choose_setting(seed: int, attack: str | None) -> Setting:
+def choose_setting(seed: int, attack: str | None) -> RulesSetting:
     """Choose the rules' version and the workload of a seed's world. Attacks on general auctions and
     variables involve no runs, so their worlds are plain."""
     settings = BRAWLS
     if attack is not None:
         tried = ATTACKS[attack]
         if tried.needs_workload:
-            return Setting(is_plain=tried.is_plain)
+            return RulesSetting(is_plain=tried.is_plain)
         is_plain = bool(tried.sells or tried.tunes)
         settings = {
             each: weight
@@ -72,7 +72,7 @@ def choose_setting(seed: int, attack: str | None) -> Setting:
 
 
 def make_plan(
-    seed: int, attack: str | None, *, usual: bool = False, setting: Setting | None = None
+    seed: int, attack: str | None, *, usual: bool = False, setting: RulesSetting | None = None
 ) -> MarketPlan:
     """Draw the plan of a seed's world. With an `attack`, only that attack's cheats take part.
     Without one the world is a brawl, and has random network parameters unless `usual` is set.
@@ -91,7 +91,7 @@ def make_plan(
     tried = ATTACKS.get(attack or "")
     modes = tried.modes if tried else MODES
     count = rng.randint(10, 20) if attack is None else rng.randint(10, 24)
-    extras = Extras(POOL_ONE_IN, AUDIT_ONE_IN) if tried is None else tried.extras
+    extras = ErrandOptions(POOL_ONE_IN, AUDIT_ONE_IN) if tried is None else tried.extras
     errands = draw_errands(rng, requesters, count, rules, scale, modes, extras)
     if attack is None:
         errands = _add_votes(seed, errands, rules, scale)
@@ -143,7 +143,9 @@ def _add_votes(
     rng = random.Random(f"market/{seed}/votes")
     if not rng.randrange(3):
         return errands
-    votes = draw_errands(rng, ("r0", "r1"), rng.randint(1, 4), rules, scale, ("votes",), Extras())
+    votes = draw_errands(
+        rng, ("r0", "r1"), rng.randint(1, 4), rules, scale, ("votes",), ErrandOptions()
+    )
     renamed = (msgspec.structs.replace(each, number=each.number + 1_000) for each in votes)
     return tuple(sorted((*errands, *renamed), key=lambda errand: (errand.at_ms, errand.number)))
 
@@ -170,7 +172,7 @@ def choose_rules(rng: random.Random) -> Parameters:
 
 def _draw_sales(
     rng: random.Random, sellers: tuple[str, ...], attack: Attack | None
-) -> tuple[Sale, ...]:
+) -> tuple[PlannedAuction, ...]:
     if attack is None:
         return draw_sales(rng, sellers, rng.randint(1, 4), SPREAD_MS)
     count = rng.randint(2, 4) if attack.sells else 0
@@ -178,13 +180,13 @@ def _draw_sales(
 
 
 def _draw_brawl(
-    rng: random.Random, n: int, names: list[str], setting: Setting
+    rng: random.Random, n: int, names: list[str], setting: RulesSetting
 ) -> list[tuple[str, str]]:
     """Draw a brawl's cheats as (name, attack): f members, and any number of other sellers, buyers
     and spare accounts."""
     members = rng.sample(names[:n], (n - 1) // 3)
     others = [*names[n:], "r1", *(f"x{i}" for i in range(SPARES))]
-    attacks = [a for a in ATTACKS.values() if setting == Setting() or not a.needs_workload]
+    attacks = [a for a in ATTACKS.values() if setting == RulesSetting() or not a.needs_workload]
     cheats = []
     for name in (*members, *(other for other in others if rng.random() < 0.6)):
         fitting = [a.name for a in attacks if _can_play(a, name)]

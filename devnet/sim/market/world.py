@@ -19,13 +19,13 @@ from crdt.facts.auctions import Delivered
 from devnet.sim.aftermath import LIVED_WITH, Aftermath, make_entry
 from devnet.sim.market.chance import SteadyIds
 from devnet.sim.market.cheats.attacks import ATTACKS
-from devnet.sim.market.leaders import LEADERS, Leader, Waiting
-from devnet.sim.market.parties.party import Party, check_receipt, make_output
+from devnet.sim.market.leaders import LEADERS, HonestPrimary, WaitingOperation
+from devnet.sim.market.parties.party import MarketParty, check_receipt, make_output
 from devnet.sim.market.parties.plan import Errand, MarketPlan, make_genesis, make_key
-from devnet.sim.market.referee.referee import Referee
+from devnet.sim.market.referee.referee import MarketReferee
 from identity import cbor, schema
 from identity.errors import InvalidSchema
-from protocols.agents.findings import Output
+from protocols.agents.findings import HeldOutput
 from protocols.auction.commit_reveal import compute_draw
 from protocols.ledger.named_rules import get_rules
 from protocols.ledger.operations.operation import AnyBody, Operation
@@ -33,7 +33,7 @@ from protocols.ledger.operations.receipts import compute_digest_with_files
 from protocols.ledger.semantics import check_operation
 from protocols.ledger.state import EconomyState, OrderedOperation
 from protocols.pbft.view_change import TIMEOUT_MS
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 BATCH_MS = 40
 """Time from a proposal to its execution."""
@@ -66,7 +66,7 @@ class MarketWorld:
         self.state = EconomyState(self.genesis, self.committee, check_receipt)
         self.now_ms = self.genesis.created_ms
         self.start_ms = self.now_ms + (ENTRY_MS if plan.is_even else 0)
-        self.pool: list[Waiting] = []
+        self.pool: list[WaitingOperation] = []
         self.log: list[Fact] = list(self.state.genesis_facts())
         self.view, self.view_ms, self.timeout_ms = self._choose_view(), self.now_ms, TIMEOUT_MS
         self.kept_files: set[tuple[bytes, int]] = set()
@@ -77,7 +77,7 @@ class MarketWorld:
         """A heap of times, each with the name of the party that wants to act, or "" for all."""
         self._wanted: set[tuple[int, str]] = set()
         self._woken: set[str] = set()
-        self._shown: list[Waiting] = []
+        self._shown: list[WaitingOperation] = []
         self._last_heard: dict[bytes, int] = {}
         self._is_stopped = False
         self._ids = SteadyIds(self.make_digest((), 0))
@@ -94,16 +94,16 @@ class MarketWorld:
         """The time at which a party will accept a Dutch auction's price, by auction and party; None
         if never.
         """
-        self.parties: dict[str, Party] = {}
-        self.by_key: dict[bytes, Party] = {}
+        self.parties: dict[str, MarketParty] = {}
+        self.by_key: dict[bytes, MarketParty] = {}
         self._make_parties()
         self._names = {make_key(name): name for name in plan.members}
         chosen = dict(plan.leaders) if attacking else {}
         self._leaders = {
-            name: LEADERS[chosen[name]](self, name) if name in chosen else Leader(self, name)
+            name: LEADERS[chosen[name]](self, name) if name in chosen else HonestPrimary(self, name)
             for name in plan.members
         }
-        self.referee = Referee(self)
+        self.referee = MarketReferee(self)
         self._aftermath = Aftermath(self.committee, self.state, make_key(plan.members[0]))
         self._head = self._aftermath.head
 
@@ -118,7 +118,7 @@ class MarketWorld:
         cheats = dict(self.plan.cheats)
         traders = {trader.name: trader for trader in plan.traders}
         for name in (*traders, *plan.requesters, *plan.spares):
-            kind: type[Party] = Party
+            kind: type[MarketParty] = MarketParty
             if name in cheats:
                 attack = ATTACKS[cheats[name]]
                 kind = attack.get_party(name, attacking=self.attacking)
@@ -128,8 +128,8 @@ class MarketWorld:
     # --- what parties may do and see ---------------------------------------------------------
 
     def submit(
-        self, party: Party, body: AnyBody, *, delay_ms: int = 0, is_secret: bool = False
-    ) -> Waiting:
+        self, party: MarketParty, body: AnyBody, *, delay_ms: int = 0, is_secret: bool = False
+    ) -> WaitingOperation:
         """Submit `body` as the party's next operation. Honest members receive it after the party's
         latency plus `delay_ms`, or never if `is_secret`.
         """
@@ -142,14 +142,14 @@ class MarketWorld:
         if heard_ms is not None:  # an account's operations arrive in the order of their nonces
             heard_ms = max(heard_ms, self._last_heard.get(party.key, 0))
             self._last_heard[party.key] = heard_ms
-        waiting = Waiting(digest, party.key, operation, heard_ms, party.name)
+        waiting = WaitingOperation(digest, party.key, operation, heard_ms, party.name)
         self.pool.append(waiting)
         self._shown.append(waiting)
         if party.is_honest:
             self.referee.hear(waiting)
         return waiting
 
-    def _check_version(self, party: Party, operation: Operation) -> None:
+    def _check_version(self, party: MarketParty, operation: Operation) -> None:
         """Report a violation if the operation is not valid under the current version of the rules.
 
         Worlds whose version has no votes on results are exempt, since their sellers offer votes
@@ -161,7 +161,7 @@ class MarketWorld:
         except InvalidSchema as error:
             self.referee.report("operations fit the version", f"{party.name}: {error}")
 
-    def wake(self, time_ms: int, party: Party | None = None) -> None:
+    def wake(self, time_ms: int, party: MarketParty | None = None) -> None:
         """Let the party, or else every party, act again at this time."""
         wake = (time_ms, party.name if party else "")
         if time_ms > self.now_ms and wake not in self._wanted:
@@ -186,14 +186,14 @@ class MarketWorld:
             if isinstance(each.operation.body, kind)
         ]
 
-    def once(self, party: Party, item: object) -> bool:
+    def once(self, party: MarketParty, item: object) -> bool:
         """True only the first time that it is called with this party and item."""
         if (party.name, item) in self._done:
             return False
         self._done.add((party.name, item))
         return True
 
-    def make_output(self, blob: bytes) -> Output:
+    def make_output(self, blob: bytes) -> HeldOutput:
         """The output of an honest run."""
         return make_output(blob)
 
@@ -252,7 +252,7 @@ class MarketWorld:
             self._change_view()
             return
         leader = self._leaders[self._names[self.committee.members[self.view % self.plan.n]]]
-        ready = self._list_ready(with_secrets=type(leader) is not Leader)
+        ready = self._list_ready(with_secrets=type(leader) is not HonestPrimary)
         due_ms = self.state.next_deadline_ms()
         is_due = due_ms is not None and due_ms <= self.now_ms
         batch = leader.choose(self, ready) if ready or is_due else None
@@ -279,7 +279,7 @@ class MarketWorld:
             self._woken.add(name)
             self._is_news |= not name
 
-    def _order(self, leader: Leader, batch: Sequence[Waiting]) -> None:
+    def _order(self, leader: HonestPrimary, batch: Sequence[WaitingOperation]) -> None:
         self.now_ms += BATCH_MS
         time_ms = max(self.state.time_ms, leader.choose_time(self))
         digest = leader.choose_digest(self, batch)
@@ -320,7 +320,7 @@ class MarketWorld:
         entry = make_entry(*slot, self._head, state.time_ms, facts)
         self._head = entry.header.hash()
         digests = tuple(each.digest for each in ordered)
-        executed = Executed(*slot, digest, state.time_ms, (), digests, (), entry, facts)
+        executed = BatchToStore(*slot, digest, state.time_ms, (), digests, (), entry, facts)
         for problem in self._aftermath.follow(executed, state):
             self.referee.report(LIVED_WITH, problem)
             self._is_stopped = True
@@ -333,7 +333,7 @@ class MarketWorld:
         self.timeout_ms *= 2
         self._take_wakes()
 
-    def _list_ready(self, *, with_secrets: bool) -> list[Waiting]:
+    def _list_ready(self, *, with_secrets: bool) -> list[WaitingOperation]:
         """The pending operations that have arrived and whose nonces are due, in order of arrival.
         `with_secrets` includes those that only Byzantine members have.
         """
@@ -380,7 +380,7 @@ class MarketWorld:
 
     # --- chance ------------------------------------------------------------------------------
 
-    def make_digest(self, batch: Sequence[Waiting], attempt: int) -> bytes:
+    def make_digest(self, batch: Sequence[WaitingOperation], attempt: int) -> bytes:
         """The digest of a batch. In an even world it does not depend on anybody's actions."""
         if self.plan.is_even:
             return hashlib.sha256(b"even %d/%d" % (self.plan.seed, attempt)).digest()
@@ -401,5 +401,5 @@ class MarketWorld:
         return count
 
 
-def _order_of(each: Waiting) -> tuple[int, bytes, int]:
+def _order_of(each: WaitingOperation) -> tuple[int, bytes, int]:
     return (each.heard_ms or 0, each.signer, each.operation.nonce)

@@ -19,7 +19,7 @@ from devnet.sim.market.parties.plan import CREATED_MS, make_private
 from devnet.sim.market.referee.fees import Fees
 from devnet.sim.market.referee.fold import Breach, LogFold
 from identity import cbor, keys, schema
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.genesis import Allotment, Genesis, Member, Parameters
@@ -45,7 +45,7 @@ PLAYS_MAX = 1_000
 Said = tuple[str, AnyBody]
 
 
-class Year(msgspec.Struct, frozen=True, kw_only=True):
+class MarketYear(msgspec.Struct, frozen=True, kw_only=True):
     """The figures at the end of one year. `settled` of the year's `tasks` got a result.
 
     `free`, `treasury` and `burned` are totals of credits. `poorest` is the smallest free balance of
@@ -62,7 +62,7 @@ class Year(msgspec.Struct, frozen=True, kw_only=True):
     price: int
 
 
-class Village:
+class YearVillage:
     """A committee of four, whose balances and fees are checked after each batch. `strangers` are
     the names of further accounts, which are not members."""
 
@@ -154,7 +154,7 @@ class Village:
     def _play(self) -> None:
         """Let the members bid, work and check until every task has ended."""
         outcomes = {
-            task.task: Failure("crashed")
+            task.task: RunFailure("crashed")
             if self.rng.randrange(1_000_000) < self._failures_ppm
             else make_output(task.input)
             for task in self.state.tasks()
@@ -171,7 +171,7 @@ class Village:
             self.order(said, BATCH_MS if said else max(BATCH_MS, due_ms - self.now_ms))
         raise Breach("L5 nothing stays stuck", "a task never ends")
 
-    def pass_year(self, number: int, tasks: int) -> Year:
+    def pass_year(self, number: int, tasks: int) -> MarketYear:
         """Simulate a year of occasional tasks and long silences. Richer members request more
         tasks."""
         before = self.settled
@@ -182,7 +182,7 @@ class Village:
         self._reload()
         totals = self.state.stake.totals()
         market = self.state.get_market(CAPABILITY.id)
-        return Year(
+        return MarketYear(
             year=number,
             tasks=tasks,
             settled=self.settled - before,
@@ -200,6 +200,6 @@ class Village:
             raise Breach("S5 states agree", "a loaded state differs")
 
 
-def live(village: Village, years: int, tasks: int) -> Iterator[Year]:
+def live(village: YearVillage, years: int, tasks: int) -> Iterator[MarketYear]:
     """Simulate this many years with this many tasks each. Raises Breach."""
     return (village.pass_year(number, tasks) for number in range(1, years + 1))

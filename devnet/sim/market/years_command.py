@@ -30,11 +30,11 @@ def years(
       econode sim years --free 1000 --semantics 1
     """
     from devnet.sim.market.cheats.fees import ATTACKS, FeeAttack, try_attack
-    from devnet.sim.market.years import Village, Year, live
+    from devnet.sim.market.years import MarketYear, YearVillage, live
 
-    lived: list[Year] = []
+    lived: list[MarketYear] = []
     with open_progress("years", count, json) as advance:
-        for year in live(Village(seed, semantics, credits_each=credits_each), count, tasks):
+        for year in live(YearVillage(seed, semantics, credits_each=credits_each), count, tasks):
             lived.append(year)
             advance(year)
     tried = [try_attack(name, 30) for name in ATTACKS]
@@ -43,7 +43,9 @@ def years(
         document,
         json,
         lambda: [
-            *render_table(Year.__struct_fields__, [msgspec.structs.astuple(y) for y in lived]),
+            *render_table(
+                MarketYear.__struct_fields__, [msgspec.structs.astuple(y) for y in lived]
+            ),
             "",
             *render_table(FeeAttack.__struct_fields__, [msgspec.structs.astuple(a) for a in tried]),
         ],

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple, cast
 
-from devnet.sim.pool.plan import RATE, Plan, SellerPlan
+from devnet.sim.pool.plan import RATE, ExecutorPlan, SellerPlan
 from econode.functions.scheduling.actions import SendPack
-from econode.functions.scheduling.events import Failed, Fault, PackEnded, Quote
-from econode.functions.scheduling.model import Item
+from econode.functions.scheduling.events import ListedSeller, PackEnded, PackFailed, PackFault
+from econode.functions.scheduling.model import WorkItem
 from protocols.calls.allowance import Fund, fit_allowance
 from protocols.calls.rates import MICRO, Rates
 
@@ -20,7 +20,7 @@ _STALL_FACTOR = 10
 
 
 @dataclass(slots=True, eq=False)
-class Call(Item):
+class SimulatedCall(WorkItem):
     number: int
     seconds: float
     size: int = 0
@@ -28,19 +28,19 @@ class Call(Item):
     def measure_bytes(self) -> tuple[int, int]:
         return 0, self.size
 
-    def count_unshared_bytes(self, other: Item) -> int:
+    def count_unshared_bytes(self, other: WorkItem) -> int:
         return 0 if other is self else self.size
 
 
-class Result(NamedTuple):
+class SimulatedResult(NamedTuple):
     """Liars do not collude: each has a wrong `value` of its own."""
 
     peer: str
     value: str = "right"
 
 
-class Market:
-    def __init__(self, plan: Plan) -> None:
+class SimulatedSellers:
+    def __init__(self, plan: ExecutorPlan) -> None:
         self.sellers = {each.peer: each for each in plan.sellers}
         self.spent = self.held = 0.0
         self.under_way = 0
@@ -54,9 +54,9 @@ class Market:
     def free(self) -> float:
         return self._budget - self.spent - self.held
 
-    def list_quotes(self) -> list[Quote]:
+    def list_quotes(self) -> list[ListedSeller]:
         return [
-            Quote(x.peer, x.slots, RATE, bytes_per_s=x.bytes_per_s)
+            ListedSeller(x.peer, x.slots, RATE, bytes_per_s=x.bytes_per_s)
             for x in self.sellers.values()
             if x.peer not in self.gone
         ]
@@ -84,24 +84,24 @@ class Market:
         sending_s = sum(item.measure_bytes()[1] for item in pack.items) / seller.bytes_per_s
         self._link_free_s[seller.peer] = max(now, self._link_free_s[seller.peer]) + sending_s
         start_s = self._find_start(seller, self._link_free_s[seller.peer])
-        answers: list[Result | Failed | None] = [None] * len(pack.items)
+        answers: list[SimulatedResult | PackFailed | None] = [None] * len(pack.items)
         if kind == "busy" or self._free_s[seller.peer][0] > now + send.patience_s:
             return now + send.patience_s, PackEnded(pack, answers)
         if kind in ("leaves", "stalls"):
             end_s = start_s + allowance_s * (kind == "stalls")
-            return end_s, PackEnded(pack, Failed(Fault.LEFT, "the connection was lost"))
+            return end_s, PackEnded(pack, PackFailed(PackFault.LEFT, "the connection was lost"))
         if kind == "garbles":
-            return start_s, PackEnded(pack, Failed(Fault.GARBLED))
+            return start_s, PackEnded(pack, PackFailed(PackFault.GARBLED))
         if kind in ("crashes", "unfit"):
-            answers[0] = Failed(Fault.ITEM if kind == "crashes" else Fault.UNFIT)
+            answers[0] = PackFailed(PackFault.ITEM if kind == "crashes" else PackFault.UNFIT)
             return start_s, PackEnded(pack, answers)
         billed_s = 0.0
-        for index, call in enumerate(cast(list[Call], pack.items)):
+        for index, call in enumerate(cast(list[SimulatedCall], pack.items)):
             billed_s += call.seconds * seller.slowness
             answers[index] = _compute(seller, kind)
             if billed_s > allowance_s and not seller.keeps_runs:
                 billed_s = allowance_s
-                answers[index] = Failed(Fault.OVERRUN)
+                answers[index] = PackFailed(PackFault.OVERRUN)
             if billed_s >= min(_PACK_SECONDS, allowance_s):
                 break
         heapq.heapreplace(self._free_s[seller.peer], start_s + billed_s)
@@ -115,7 +115,9 @@ class Market:
                 return seller
         return None
 
-    def run_task(self, seller: SellerPlan, call: Call, now: float) -> tuple[float, Result | None]:
+    def run_task(
+        self, seller: SellerPlan, call: SimulatedCall, now: float
+    ) -> tuple[float, SimulatedResult | None]:
         """Return when a task ends, and its result; None if its seller is lost."""
         kind = seller.kind if now >= seller.turns_s else "honest"
         seconds = call.seconds * (_STALL_FACTOR if kind == "stalls" else seller.slowness)
@@ -124,7 +126,7 @@ class Market:
         return end_s, _compute(seller, kind) if kind in ("honest", "lies", "unfit") else None
 
 
-def _compute(seller: SellerPlan, kind: str) -> Result:
+def _compute(seller: SellerPlan, kind: str) -> SimulatedResult:
     if kind == "lies":
-        return Result(seller.peer, seller.peer)
-    return Result(seller.peer)
+        return SimulatedResult(seller.peer, seller.peer)
+    return SimulatedResult(seller.peer)

@@ -29,7 +29,7 @@ class SellerPlan:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ExecutorPlan:
     """`seconds` has each call's time on the buyer's machine."""
 
     seconds: tuple[float, ...]
@@ -69,7 +69,7 @@ def _draw_scale(chance: random.Random, low: float, high: float) -> float:
     return low * (high / low) ** chance.random()
 
 
-def draw_plan(seed: int) -> Plan:
+def draw_plan(seed: int) -> ExecutorPlan:
     chance = random.Random(seed)
     usual_s = _draw_scale(chance, 0.001, 3 * 3_600)
     spread = chance.choice((0.0, 0.1, 0.5))
@@ -88,7 +88,7 @@ def draw_plan(seed: int) -> Plan:
         )
         for number in range(round(_draw_scale(chance, 1, 20)))
     )
-    plan = Plan(
+    plan = ExecutorPlan(
         seconds,
         sellers,
         workers=round(_draw_scale(chance, 1, 16)),

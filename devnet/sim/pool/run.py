@@ -5,14 +5,14 @@ from dataclasses import dataclass, field
 from statistics import median
 
 from devnet.sim.pool.plan import draw_plan
-from devnet.sim.pool.world import Violation, World
+from devnet.sim.pool.world import SchedulerViolation, SchedulerWorld
 
 HOME_FACTOR, SLOWER_SHARE = 1.1, 0.01
 """At most this share of the jobs may take more than this multiple of their time at home alone."""
 
 
 @dataclass(slots=True)
-class Report:
+class SchedulerReport:
     violations: dict[int, str] = field(default_factory=dict)
     over_home: dict[int, float] = field(default_factory=dict)
     """By seed, for jobs whose buyer works along: their time over the time at home alone."""
@@ -28,13 +28,13 @@ class Report:
         return not self.violations and len(self.slower) <= SLOWER_SHARE * len(self.over_home)
 
 
-def run_seeds(seeds: range) -> Report:
-    report = Report()
+def run_seeds(seeds: range) -> SchedulerReport:
+    report = SchedulerReport()
     for seed in seeds:
         plan = draw_plan(seed)
         try:
-            world = World(plan).run()
-        except Violation as violation:
+            world = SchedulerWorld(plan).run()
+        except SchedulerViolation as violation:
             report.violations[seed] = str(violation)
             continue
         if plan.runs_here:

@@ -9,44 +9,45 @@ from itertools import count
 from math import inf
 from typing import Any, cast
 
-from devnet.sim.pool.market import Call, Market, Result
-from devnet.sim.pool.plan import RATE, Plan
+from devnet.sim.pool.market import SimulatedCall, SimulatedResult, SimulatedSellers
+from devnet.sim.pool.plan import RATE, ExecutorPlan
 from econode.functions.scheduling import actions, events
-from econode.functions.scheduling.events import Cause, Failed, Fault, Verdict
+from econode.functions.scheduling.events import Cause, CheckVerdict, PackFailed, PackFault
 from econode.functions.scheduling.model import (
-    Check,
-    Item,
-    Pack,
+    DirectPack,
+    LocalRun,
     Policy,
-    Presence,
-    Run,
+    SecondRun,
+    SellerPresence,
     Variation,
+    WorkItem,
     Workload,
 )
 from econode.functions.scheduling.records import Records
-from econode.functions.scheduling.scheduler import Scheduler
+from econode.functions.scheduling.scheduler import FunctionScheduler
 
 _EVENTS_PER_CALL = 2_000
 _PATIENCE_SECONDS = 3_600.0
 """Calls that no seller can take fail after this time, as those of an Executor do."""
 
 
-class Violation(Exception):
+class SchedulerViolation(Exception):
     """The scheduler has broken an invariant."""
 
 
 def _require(holds: object, otherwise: str) -> None:
     if not holds:
-        raise Violation(otherwise)
+        raise SchedulerViolation(otherwise)
 
 
-class World:
-    """`ends` has how each call has ended: by a `Result`, an exception, "own" or "cancelled"."""
+class SchedulerWorld:
+    """`ends` has how each call has ended: by a `SimulatedResult`, an exception, "own" or
+    "cancelled"."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: ExecutorPlan) -> None:
         self.plan = plan
         self.now = self.seconds = 0.0
-        self.market = Market(plan)
+        self.market = SimulatedSellers(plan)
         records = Records(random.Random(plan.seed))
         listed = [{"peer": x.peer, "passed": x.passed, "suspect": False} for x in plan.sellers]
         records.update(records.make_report(), listed)
@@ -54,23 +55,23 @@ class World:
         policy = Policy(
             plan.workers, plan.checks, trusted=trusted, spare_workers=plan.spare_workers
         )
-        self.scheduler = Scheduler(policy, records, self._agree)
+        self.scheduler = FunctionScheduler(policy, records, self._agree)
         self.workload = Workload(runs_here=plan.runs_here)
-        self.calls = [Call(*each, plan.call_bytes) for each in enumerate(plan.seconds)]
-        self.ends: dict[Item, Any] = {}
+        self.calls = [SimulatedCall(*each, plan.call_bytes) for each in enumerate(plan.seconds)]
+        self.ends: dict[WorkItem, Any] = {}
         self.log: list[tuple[float, actions.Action]] = []
         self._timers: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
         self._chance = random.Random(plan.seed)
         self._due: deque[actions.Action] = deque()
-        self._runs: set[Run] = set()
+        self._runs: set[LocalRun] = set()
         self._packs = Counter[str]()
         self._unpaid: deque[actions.SendPack] = deque()
-        self._samples: dict[Item, list[Check]] = {}
+        self._samples: dict[WorkItem, list[SecondRun]] = {}
         self._longest_s = max(plan.seconds)
 
-    def run(self) -> World:
-        """Run the job to its end. Raises Violation."""
+    def run(self) -> SchedulerWorld:
+        """Run the job to its end. Raises SchedulerViolation."""
         for call in self.calls:
             self._tell(events.Submitted(self.workload, call, has_more=True))
         self._tell(events.SellersListed(self.market.list_quotes()))
@@ -83,9 +84,9 @@ class World:
                 self._judge_end()
                 return self
             self._advance()
-        raise Violation("the job does not end")
+        raise SchedulerViolation("the job does not end")
 
-    def _agree(self, workload: Workload, first: Result, second: Result) -> bool:
+    def _agree(self, workload: Workload, first: SimulatedResult, second: SimulatedResult) -> bool:
         is_comparable = bool(workload.variation.parts) or not self.plan.has_timing
         return is_comparable and first.value == second.value
 
@@ -127,21 +128,21 @@ class World:
                     self._send(action)
                 case actions.Compare(check, runs):
                     self._compare(check, runs)
-                case actions.Release(item, result, label):
+                case actions.ReleaseResult(item, result, label):
                     self._release(item, result, label)
-                case actions.Dispute():
+                case actions.DisputeResult():
                     self._dispute(action)
-                case actions.Fail(item, error):
+                case actions.FailItem(item, error):
                     _require(not self.plan.runs_here, "a call fails that this machine could run")
                     self._end(item, error)
 
-    def _end(self, item: Item, how: Any) -> None:
+    def _end(self, item: WorkItem, how: Any) -> None:
         _require(item not in self.ends, "a call ends twice")
         self.ends[item] = how
         self.seconds = self.now
-        self._tell(events.Ended(item, has_succeeded_away=isinstance(how, Result)))
+        self._tell(events.ItemEnded(item, has_succeeded_away=isinstance(how, SimulatedResult)))
 
-    def _cancel(self, call: Call) -> None:
+    def _cancel(self, call: SimulatedCall) -> None:
         if call not in self.ends and call.run is None:
             self._end(call, "cancelled")
 
@@ -155,12 +156,13 @@ class World:
             _require(not seller.pending_weight, "a check is left over")
             is_liar = self.market.sellers[peer].kind == "lies"
             _require(
-                is_liar or seller.presence is not Presence.BANNED, "a truthful seller is banned"
+                is_liar or seller.presence is not SellerPresence.BANNED,
+                "a truthful seller is banned",
             )
 
     # --- the buyer's machine ----------------------------------------------------------------------
 
-    def _start_run(self, run: Run) -> None:
+    def _start_run(self, run: LocalRun) -> None:
         self._runs.add(run)
         spare = self.plan.spare_workers if run.check and run.check.is_first else 0
         _require(len(self._runs) <= self.plan.workers + spare, "more runs than workers")
@@ -168,10 +170,10 @@ class World:
         if run.item in self.ends and not run.is_imitation:
             self._end_run(run, None)
         else:
-            seconds = cast(Call, run.item).seconds * (2 if run.is_study else 1)
+            seconds = cast(SimulatedCall, run.item).seconds * (2 if run.is_study else 1)
             self._at(self.now + seconds, self._end_run, run, "right")
 
-    def _end_run(self, run: Run, outcome: str | None) -> None:
+    def _end_run(self, run: LocalRun, outcome: str | None) -> None:
         if run in self._runs:
             self._runs.remove(run)
             if outcome and run.is_study and self.plan.has_timing:
@@ -180,21 +182,21 @@ class World:
                 self._end(run.item, "own")
             self._tell(events.RunEnded(run, outcome))
 
-    def _compare(self, check: Check, runs: tuple[Run, ...]) -> None:
-        verdict = Verdict.NEEDS_RUN
+    def _compare(self, check: SecondRun, runs: tuple[LocalRun, ...]) -> None:
+        verdict = CheckVerdict.NEEDS_RUN
         if any(run.outcome for run in runs) and self._agree(
-            self.workload, Result(""), check.result
+            self.workload, SimulatedResult(""), check.result
         ):
-            verdict = Verdict.PASSED
+            verdict = CheckVerdict.PASSED
         elif any(run.outcome and run.is_study for run in runs):
-            verdict = Verdict.DIFFERS
+            verdict = CheckVerdict.DIFFERS
         elif any(run.outcome for run in runs):
-            verdict = Verdict.DOUBTFUL
+            verdict = CheckVerdict.DOUBTFUL
         if check.batch and not runs and self._chance.random() < self.plan.unfetched_share:
-            verdict = Verdict.UNFETCHED
+            verdict = CheckVerdict.UNFETCHED
         self._tell(events.Compared(check, len(runs), verdict, ValueError("the results differ")))
 
-    def _release(self, item: Item, result: Result, label: str) -> None:
+    def _release(self, item: WorkItem, result: SimulatedResult, label: str) -> None:
         is_early = any(check.is_open and check.batch for check in self._samples.pop(item, ()))
         _require(label == "none" or not is_early, "a result precedes the check of its pack")
         if result.value != "right":
@@ -207,7 +209,7 @@ class World:
             self._end_run(item.run, None)
         self._end(item, result)
 
-    def _dispute(self, action: actions.Dispute) -> None:
+    def _dispute(self, action: actions.DisputeResult) -> None:
         if not self.plan.runs_here:
             for item in action.results:
                 if item not in self.ends:
@@ -244,7 +246,7 @@ class World:
                 return
             send = self._unpaid.popleft()
             end_s = self.now
-            ended = events.PackEnded(send.pack, Failed(Fault.REFUSED, "budget"))
+            ended = events.PackEnded(send.pack, PackFailed(PackFault.REFUSED, "budget"))
             if allowance_s is not None:
                 end_s, ended = market.run_pack(send, allowance_s, self.now)
             market.held += (allowance_s or 0) * RATE
@@ -252,16 +254,16 @@ class World:
             self._at(end_s, self._end_pack, ended, (allowance_s or 0) * RATE)
 
     def _end_pack(self, ended: events.PackEnded, held: float) -> None:
-        pack: Pack = ended.pack
+        pack: DirectPack = ended.pack
         self._packs[pack.account.seller.peer] -= not (pack.checks or pack.is_retry)
         self.market.under_way -= 1
         self.market.held -= held
         self.market.spent += ended.credits
-        fault = ended.answers.fault if isinstance(ended.answers, Failed) else None
-        if fault is Fault.LEFT:
+        fault = ended.answers.fault if isinstance(ended.answers, PackFailed) else None
+        if fault is PackFault.LEFT:
             self.market.gone.add(pack.account.seller.peer)
         self._tell(ended)
-        if fault is Fault.REFUSED:
+        if fault is PackFault.REFUSED:
             self._tell(events.WaitingFailed(self.workload, OverflowError("budget")))
         self._buy()
 
@@ -276,17 +278,19 @@ class World:
             if seller is None or self.market.free < 2 * RATE * self._longest_s:
                 break
             self._tell(events.TaskWanted(self.workload))
-            call = cast(Call, cast(actions.PutInTask, self._due.popleft()).item)
+            call = cast(SimulatedCall, cast(actions.PutInTask, self._due.popleft()).item)
             end_s, result = self.market.run_task(seller, call, self.now)
             self.market.spent += RATE * call.seconds * min(2, seller.slowness)
             self._at(end_s, self._end_task, seller.peer, call, result)
         return bool(self._due)
 
-    def _end_task(self, peer: str, call: Call, result: Result | None) -> None:
+    def _end_task(self, peer: str, call: SimulatedCall, result: SimulatedResult | None) -> None:
         if result is None:
             self.market.gone.add(peer)
             self._tell(events.Returned(call, Cause.LOST, ConnectionError("its seller left")))
         elif self.plan.checks != "all":
             self._tell(events.TaskDelivered(peer, {call: result}, "", call.seconds))
         else:  # the network's checkers outvote a liar
-            self._tell(events.TaskDelivered(peer, {call: Result(peer)}, "all", call.seconds))
+            self._tell(
+                events.TaskDelivered(peer, {call: SimulatedResult(peer)}, "all", call.seconds)
+            )

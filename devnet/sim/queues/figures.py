@@ -7,47 +7,51 @@ import sys
 from collections.abc import Callable, Iterable
 from functools import cache
 
-from devnet.sim.queues.market import Rules, World
+from devnet.sim.queues.market import MarketRules, QueueWorld
 
-_AUCTION = Rules()
-_EARLIER = Rules("earlier")
-_BIDS = Rules(has_bids=True)
-_ALWAYS = Rules(has_bids=True, cheat="always bids")
-_LOSING = Rules(suspect="loses runs")
-ROWS: dict[str, tuple[Callable[[World], float], Rules, Rules]] = {
-    "time to the result, over 0.4.0's choice": (World.read_result_s, _AUCTION, _EARLIER),
-    "the same with fixed prices": (World.read_result_s, Rules(has_moving_prices=False), _EARLIER),
-    "time to the result, over a central scheduler": (
-        World.read_result_s,
-        _AUCTION,
-        Rules("central"),
+_AUCTION = MarketRules()
+_EARLIER = MarketRules("earlier")
+_BIDS = MarketRules(has_bids=True)
+_ALWAYS = MarketRules(has_bids=True, cheat="always bids")
+_LOSING = MarketRules(suspect="loses runs")
+ROWS: dict[str, tuple[Callable[[QueueWorld], float], MarketRules, MarketRules]] = {
+    "time to the result, over 0.4.0's choice": (QueueWorld.read_result_s, _AUCTION, _EARLIER),
+    "the same with fixed prices": (
+        QueueWorld.read_result_s,
+        MarketRules(has_moving_prices=False),
+        _EARLIER,
     ),
-    "an urgent job's wait": (World.read_urgent_wait_s, _BIDS, _AUCTION),
+    "time to the result, over a central scheduler": (
+        QueueWorld.read_result_s,
+        _AUCTION,
+        MarketRules("central"),
+    ),
+    "an urgent job's wait": (QueueWorld.read_urgent_wait_s, _BIDS, _AUCTION),
     "work at a seller that loses runs": (
-        World.read_suspects_work,
+        QueueWorld.read_suspects_work,
         _LOSING,
         _LOSING._replace(has_reputation=False),
     ),
     "work at a seller that bids no wait": (
-        World.read_suspects_work,
-        Rules(suspect="bids no wait"),
+        QueueWorld.read_suspects_work,
+        MarketRules(suspect="bids no wait"),
         _AUCTION,
     ),
     "time of a buyer with four keys": (
-        World.read_cheats_result_s,
-        Rules(cheat="has four keys"),
+        QueueWorld.read_cheats_result_s,
+        MarketRules(cheat="has four keys"),
         _AUCTION,
     ),
-    "time of a buyer that always bids": (World.read_cheats_result_s, _ALWAYS, _BIDS),
-    "cost of a buyer that always bids": (World.read_cheats_cost, _ALWAYS, _BIDS),
+    "time of a buyer that always bids": (QueueWorld.read_cheats_result_s, _ALWAYS, _BIDS),
+    "cost of a buyer that always bids": (QueueWorld.read_cheats_cost, _ALWAYS, _BIDS),
 }
 FIRST_SEED = 100
 """The rules were tuned on lower seeds."""
 
 
 @cache
-def _simulate(seed: int, load: float, rules: Rules) -> World:
-    return World(seed, load, rules).run()
+def _simulate(seed: int, load: float, rules: MarketRules) -> QueueWorld:
+    return QueueWorld(seed, load, rules).run()
 
 
 def measure(row: str, load: float, seeds: Iterable[int]) -> float:

@@ -22,11 +22,19 @@ from collections import Counter
 from collections.abc import Iterable
 from functools import cache
 
-from crdt.direct_reputation import Verdict, WorkTally, judge_sellers
+from crdt.direct_reputation import DirectVerdict, WorkTally, judge_sellers
 from crdt.reputation import PPM
 from devnet.sim.queues.figures import FIRST_SEED
-from devnet.sim.queues.machine import DAY_S, Job
-from devnet.sim.queues.market import BUYERS, DAYS, MACHINES, SUSPECT, Request, Rules, World
+from devnet.sim.queues.machine import DAY_S, SimulatedJob
+from devnet.sim.queues.market import (
+    BUYERS,
+    DAYS,
+    MACHINES,
+    SUSPECT,
+    MarketRules,
+    QueueWorld,
+    SimulatedRequest,
+)
 from econode.exec.place import award
 from identity.schema import U63_MAX
 
@@ -38,21 +46,21 @@ _SUSPECT_KEY = bytes([SUSPECT])
 _FOUNDERS_CREDITS = dict.fromkeys(BUYERS, 1_000) | {_FOUNDER: 19 * 1_000 * (len(BUYERS) - 1)}
 
 
-class LiarWorld(World):
+class LiarWorld(QueueWorld):
     """`work` has the core-seconds that the liar has started, by the name of each figure."""
 
     def __init__(
         self, seed: int, load: float, has_reputation: bool, has_founder: bool, days: float = DAYS
     ) -> None:
-        super().__init__(seed, load, Rules(has_reputation=has_reputation), days)
+        super().__init__(seed, load, MarketRules(has_reputation=has_reputation), days)
         self._credits = _FOUNDERS_CREDITS if has_founder else self._credits
         self._results = 0
         self.work = Counter[str]()
 
-    def _read_demand(self, request: Request) -> award.Demand:
+    def _read_demand(self, request: SimulatedRequest) -> award.CommandDemand:
         return super()._read_demand(request)._replace(is_checked=request.buyer in _CHECKERS)
 
-    def _on_start(self, job: Job) -> None:
+    def _on_start(self, job: SimulatedJob) -> None:
         super()._on_start(job)
         placement = self._placements[job]
         if SUSPECT in placement.claims:
@@ -63,7 +71,7 @@ class LiarWorld(World):
                 self.work["after the first week"] += core_s
                 self.work["from those who never check"] += core_s * (request.buyer not in _CHECKERS)
 
-    def _on_end(self, job: Job) -> None:
+    def _on_end(self, job: SimulatedJob) -> None:
         placement = self._placements[job]
         super()._on_end(job)
         if SUSPECT not in placement.claims:
@@ -78,27 +86,27 @@ class LiarWorld(World):
             self._add_tally(buyer, WorkTally(_SUSPECT_KEY, now_ms, wrong=1))
 
 
-class SlanderWorld(World):
+class SlanderWorld(QueueWorld):
     """`auctions` counts those of other buyers that the slandered seller deserves, by their end."""
 
     def __init__(self, seed: int, load: float, has_founder: bool, days: float = DAYS) -> None:
-        super().__init__(seed, load, Rules(), days)
+        super().__init__(seed, load, MarketRules(), days)
         self._credits = _FOUNDERS_CREDITS if has_founder else self._credits
-        self._true_verdicts: dict[bytes, Verdict] = {}
+        self._true_verdicts: dict[bytes, DirectVerdict] = {}
         self.auctions = Counter[str]()
 
-    def _judge_sellers(self, buyer: bytes) -> dict[bytes, Verdict]:
+    def _judge_sellers(self, buyer: bytes) -> dict[bytes, DirectVerdict]:
         verdicts = super()._judge_sellers(buyer)
         if buyer == _FOUNDER:
             return verdicts
-        self._true_verdicts[buyer] = verdicts.get(_SUSPECT_KEY, Verdict())
+        self._true_verdicts[buyer] = verdicts.get(_SUSPECT_KEY, DirectVerdict())
         now_ms = round(1_000 * self._now)
         summaries = {rater: tallies.values() for rater, tallies in self._tallies.items()}
         slander = {_SUSPECT_KEY: WorkTally(_SUSPECT_KEY, now_ms, failed=U63_MAX, wrong=U63_MAX)}
         summaries[_FOUNDER] = (self._tallies[_FOUNDER] | slander).values()
         return judge_sellers(summaries, self._credits, buyer, now_ms)
 
-    def _choose(self, request: Request) -> list[int]:
+    def _choose(self, request: SimulatedRequest) -> list[int]:
         (winner,) = super()._choose(request)
         if request.buyer == _FOUNDER or request.cores > MACHINES[SUSPECT][0]:
             return [winner]

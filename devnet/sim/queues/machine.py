@@ -9,7 +9,7 @@ from math import inf
 from crdt.facts.resources import Amounts
 from econode.exec.formats.queue_messages import NO_BID
 from econode.exec.formats.states import NEXT_STATES, RunState, choose_after_stop
-from protocols.sharing.queue import Claim, FairQueue
+from protocols.sharing.queue import FairQueue, ResourceClaim
 
 HOUR_S = 3_600.0
 DAY_S = 24 * HOUR_S
@@ -22,7 +22,7 @@ def draw_length(chance: random.Random, least_s: float, most_s: float) -> float:
 
 
 @dataclass(eq=False)
-class Job:
+class SimulatedJob:
     """`left_s` is its remaining work, in seconds on a machine of speed 1."""
 
     buyer: bytes
@@ -44,33 +44,33 @@ class Job:
 class ArrivalQueue(FairQueue):
     """The order of release 0.4.0, as a control: strictly by arrival."""
 
-    def _start_next(self, now: float) -> list[Claim]:
+    def _start_next(self, now: float) -> list[ResourceClaim]:
         first = min(self.list_next(), key=lambda claim: claim.number, default=None)
         if first is None or self.find_obstacle(first, self.count_free()):
             return []
         return [self._start(first, [], now)]
 
 
-class Machine:
+class QueueMachine:
     """`on_start` and `on_end` receive each job. They may add and withdraw waiting jobs."""
 
     def __init__(self, cores: int, speed: float = 1.0, kind: type[FairQueue] = FairQueue) -> None:
         self.cores = cores
         self.speed = speed
         self.queue = kind(Amounts(0, cores, 0))
-        self.jobs: dict[Claim, Job] = {}
+        self.jobs: dict[ResourceClaim, SimulatedJob] = {}
         self.now = 0.0
         self.next_event_at = inf
-        self.on_start: Callable[[Job], None] = lambda _: None
-        self.on_end: Callable[[Job], None] = lambda _: None
+        self.on_start: Callable[[SimulatedJob], None] = lambda _: None
+        self.on_end: Callable[[SimulatedJob], None] = lambda _: None
 
-    def add(self, job: Job, bid: int = NO_BID) -> Claim:
-        claim = Claim(job.buyer, Amounts(0, job.cores, 0), may_suspend=True, bid=bid)
+    def add(self, job: SimulatedJob, bid: int = NO_BID) -> ResourceClaim:
+        claim = ResourceClaim(job.buyer, Amounts(0, job.cores, 0), may_suspend=True, bid=bid)
         self.jobs[claim] = job
         self.queue.add(claim, self.now)
         return claim
 
-    def remove(self, claim: Claim) -> Job:
+    def remove(self, claim: ResourceClaim) -> SimulatedJob:
         self.queue.remove(claim)
         return self.jobs.pop(claim)
 
@@ -85,7 +85,7 @@ class Machine:
             if job.left_s < 1e-6:
                 self._end(self.remove(claim))
 
-    def _end(self, job: Job) -> None:
+    def _end(self, job: SimulatedJob) -> None:
         job.change_state(RunState.ENDED)
         job.ended_at = self.now
         self.on_end(job)

@@ -12,15 +12,15 @@ from math import inf
 from statistics import fmean
 from typing import Literal, NamedTuple
 
-from crdt.direct_reputation import Verdict, WorkTally, judge_sellers
+from crdt.direct_reputation import DirectVerdict, WorkTally, judge_sellers
 from crdt.reputation import PPM
-from devnet.sim.queues.machine import DAY_S, HOUR_S, Job, Machine, draw_length
+from devnet.sim.queues.machine import DAY_S, HOUR_S, QueueMachine, SimulatedJob, draw_length
 from econode.exec.formats.queue_messages import NO_BID, USUAL_BID
 from econode.exec.place import award
-from econode.exec.place.award import AssessedBid, Demand
+from econode.exec.place.award import AssessedBid, CommandDemand
 from protocols.exec import bidding
 from protocols.exec.bidding import find_wait_s
-from protocols.sharing.queue import Claim
+from protocols.sharing.queue import ResourceClaim
 
 MACHINES = ((32, 1.0), (16, 1.5), (16, 0.7), (8, 1.2), (8, 1.0), (4, 0.6))
 """The cores and the speed of each."""
@@ -33,7 +33,7 @@ _WIDTHS = (1, 1, 1, 1, 2, 2, 4, 4, 8, 16)
 _FLOOR = 100
 
 
-class Rules(NamedTuple):
+class MarketRules(NamedTuple):
     """`choice` is the auction, that of release 0.4.0, or a central scheduler's. The latter keeps
     each job in all queues until one starts it, and tries the fastest machine first."""
 
@@ -46,7 +46,7 @@ class Rules(NamedTuple):
 
 
 @dataclass(eq=False)
-class Request:
+class SimulatedRequest:
     """A buyer's wish for one result. It is placed again if its run is lost."""
 
     buyer: bytes
@@ -63,14 +63,14 @@ class Request:
 
 @dataclass(eq=False)
 class _Placement:
-    request: Request
+    request: SimulatedRequest
     offer: AssessedBid
-    claims: dict[int, Claim] = field(default_factory=dict)
+    claims: dict[int, ResourceClaim] = field(default_factory=dict)
     is_judged: bool = False
     is_lost: bool = False
 
 
-def make_workload(seed: int, load: float, days: float) -> list[Request]:
+def make_workload(seed: int, load: float, days: float) -> list[SimulatedRequest]:
     chance = random.Random(seed)
     commands = [
         (buyer, width, draw_length(chance, 10, 2 * DAY_S)) for buyer in BUYERS for width in _WIDTHS
@@ -83,23 +83,25 @@ def make_workload(seed: int, load: float, days: float) -> list[Request]:
         length_s = usual_s * chance.lognormvariate(0, 0.3)
         is_urgent = chance.random() < 0.1
         at = chance.uniform(0, days * DAY_S)
-        requests.append(Request(buyer, number, cores, length_s, usual_s > HOUR_S, is_urgent, at))
+        requests.append(
+            SimulatedRequest(buyer, number, cores, length_s, usual_s > HOUR_S, is_urgent, at)
+        )
         work_left -= cores * length_s
     return sorted(requests, key=lambda request: request.at)
 
 
-class World:
+class QueueWorld:
     """`sent` has the core-seconds of work that each machine was given."""
 
-    def __init__(self, seed: int, load: float, rules: Rules, days: float = DAYS) -> None:
+    def __init__(self, seed: int, load: float, rules: MarketRules, days: float = DAYS) -> None:
         self.requests = make_workload(seed, load, days)
         self.sent = Counter[int]()
         self._rules = rules
         self._chance = random.Random(seed)
-        self._machines = [Machine(cores, speed) for cores, speed in MACHINES]
-        self._placements: dict[Job, _Placement] = {}
-        self._movable: dict[Job, None] = {}
-        self._to_place: list[Request] = []
+        self._machines = [QueueMachine(cores, speed) for cores, speed in MACHINES]
+        self._placements: dict[SimulatedJob, _Placement] = {}
+        self._movable: dict[SimulatedJob, None] = {}
+        self._to_place: list[SimulatedRequest] = []
         self._changed: set[int] = set()
         self._now = 0.0
         self._starts = Counter[int]()
@@ -109,12 +111,12 @@ class World:
         self._known = defaultdict[bytes, set[int]](set)
         self._tallies = defaultdict[bytes, dict[bytes, WorkTally]](dict)
         self._credits = dict.fromkeys(BUYERS, 1_000)
-        self._verdicts: dict[bytes, tuple[float, dict[bytes, Verdict]]] = {}
+        self._verdicts: dict[bytes, tuple[float, dict[bytes, DirectVerdict]]] = {}
         for machine in self._machines:
             machine.on_start = self._on_start
             machine.on_end = self._on_end
 
-    def run(self) -> World:
+    def run(self) -> QueueWorld:
         for request in self.requests:
             self._run_until(request.at)
             self._now = request.at
@@ -133,7 +135,7 @@ class World:
             for seller in due:
                 self._attract_waiting(seller)
 
-    def _touch(self, seller: int) -> Machine:
+    def _touch(self, seller: int) -> QueueMachine:
         self._changed.add(seller)
         self._machines[seller].advance(self._now)
         return self._machines[seller]
@@ -150,7 +152,7 @@ class World:
 
     # --- buyers -----------------------------------------------------------------------------------
 
-    def _choose(self, request: Request) -> list[int]:
+    def _choose(self, request: SimulatedRequest) -> list[int]:
         sellers = [x for x, machine in enumerate(self._machines) if machine.cores >= request.cores]
         if self._rules.choice == "central":
             return sellers
@@ -158,24 +160,24 @@ class World:
         rank = self._rank_as_earlier if self._rules.choice == "earlier" else self._score
         return [min(sellers, key=lambda seller: rank(request, seller))]
 
-    def _rank_as_earlier(self, request: Request, seller: int) -> tuple[float, ...]:
+    def _rank_as_earlier(self, request: SimulatedRequest, seller: int) -> tuple[float, ...]:
         queue = self._machines[seller].queue
         _, free_cores, _ = queue.count_free()
         ahead = max(0, queue.count_waiting() + 1 - free_cores) / self._machines[seller].cores
         return free_cores < request.cores, seller not in self._known[request.buyer], ahead
 
-    def _score(self, request: Request, seller: int) -> tuple[float, ...]:
+    def _score(self, request: SimulatedRequest, seller: int) -> tuple[float, ...]:
         return (award.compute_score(self._ask(request, seller), self._read_demand(request)),)
 
-    def _read_demand(self, request: Request) -> Demand:
-        core_s = self._sizes.get(request.command, Demand().core_s)
-        return Demand(core_s, request.cores, self._bids(request))
+    def _read_demand(self, request: SimulatedRequest) -> CommandDemand:
+        core_s = self._sizes.get(request.command, CommandDemand().core_s)
+        return CommandDemand(core_s, request.cores, self._bids(request))
 
-    def _bids(self, request: Request) -> bool:
+    def _bids(self, request: SimulatedRequest) -> bool:
         always_bids = request.buyer == CHEAT and self._rules.cheat == "always bids"
         return always_bids or (self._rules.has_bids and request.is_urgent)
 
-    def _ask(self, request: Request, seller: int) -> AssessedBid:
+    def _ask(self, request: SimulatedRequest, seller: int) -> AssessedBid:
         queue = self._machines[seller].queue
         ceiling = 2 * _FLOOR if self._rules.has_moving_prices else _FLOOR
         rate = bidding.compute_rate(_FLOOR, ceiling, bidding.compute_load(queue))
@@ -184,7 +186,7 @@ class World:
         if queue.count_free()[1] < request.cores and not is_lying:
             bid = bidding.make_bid(queue, request.buyer, rate, self._now)
             wait_s = find_wait_s(bid, request.cores, self._bids(request))
-        verdict = self._read_verdicts(request.buyer).get(bytes([seller]), Verdict())
+        verdict = self._read_verdicts(request.buyer).get(bytes([seller]), DirectVerdict())
         return AssessedBid(
             rate / 1_000,
             wait_s,
@@ -194,7 +196,7 @@ class World:
             loss=verdict.loss_ppm / PPM,
         )
 
-    def _read_verdicts(self, buyer: bytes) -> dict[bytes, Verdict]:
+    def _read_verdicts(self, buyer: bytes) -> dict[bytes, DirectVerdict]:
         """The ratings, which gossip renews once an hour."""
         read_at, verdicts = self._verdicts.get(buyer, (-inf, {}))
         if self._rules.has_reputation and self._now > read_at + HOUR_S:
@@ -202,7 +204,7 @@ class World:
             self._verdicts[buyer] = self._now, verdicts
         return verdicts
 
-    def _judge_sellers(self, buyer: bytes) -> dict[bytes, Verdict]:
+    def _judge_sellers(self, buyer: bytes) -> dict[bytes, DirectVerdict]:
         summaries = {rater: tallies.values() for rater, tallies in self._tallies.items()}
         return judge_sellers(summaries, self._credits, buyer, round(1_000 * self._now))
 
@@ -214,11 +216,11 @@ class World:
         earlier = self._tallies[buyer].get(tally.seller)
         self._tallies[buyer][tally.seller] = earlier.add(tally) if earlier else tally
 
-    def _place(self, request: Request, sellers: list[int]) -> None:
+    def _place(self, request: SimulatedRequest, sellers: list[int]) -> None:
         rules = self._rules
         cheat = rules.cheat if request.buyer == CHEAT else ""
         key = request.buyer + bytes([request.command % 4] if cheat == "has four keys" else [])
-        job = Job(key, request.cores, request.length_s, self._now)
+        job = SimulatedJob(key, request.cores, request.length_s, self._now)
         is_auction = rules.choice == "auction"
         offer = self._ask(request, sellers[0]) if is_auction else AssessedBid(_FLOOR / 1_000)
         placement = self._placements[job] = _Placement(request, offer)
@@ -249,7 +251,7 @@ class World:
                 self._place(request, [seller])
                 self._settle()
 
-    def _judge_start(self, job: Job, seller: int) -> None:
+    def _judge_start(self, job: SimulatedJob, seller: int) -> None:
         placement = self._placements[job]
         waited_s = self._now - job.submitted_at
         if placement.is_judged and award.is_late(placement.offer.wait_s, waited_s):
@@ -257,7 +259,7 @@ class World:
 
     # --- sellers ----------------------------------------------------------------------------------
 
-    def _on_start(self, job: Job) -> None:
+    def _on_start(self, job: SimulatedJob) -> None:
         placement = self._placements[job]
         request = placement.request
         for other, claim in list(placement.claims.items()):
@@ -275,7 +277,7 @@ class World:
             placement.is_lost = True
             job.left_s *= self._chance.random()
 
-    def _on_end(self, job: Job) -> None:
+    def _on_end(self, job: SimulatedJob) -> None:
         placement = self._placements.pop(job)
         request = placement.request
         ((seller, claim),) = placement.claims.items()

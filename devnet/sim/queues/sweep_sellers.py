@@ -21,8 +21,8 @@ from econode.exec.formats.queue_messages import (
     QueueEntry,
     QueueListing,
     SetPause,
+    StageCounts,
     Survey,
-    Tally,
     Withdraw,
     Withdrawn,
 )
@@ -35,7 +35,7 @@ NEVER = (0.0, 0.0)
 
 
 @dataclass(kw_only=True)
-class Seller:
+class SweepSeller:
     """`full` and `off` are the times between which its disk is full, and its power is off.
 
     One that `is_old` behaves like release 0.5.0. It never pauses, and knows no `Survey`.
@@ -71,8 +71,8 @@ class Seller:
     def is_off(self, now_s: float) -> bool:
         return self.off[0] <= now_s < self.off[1]
 
-    def tally(self) -> Tally:
-        return Tally(len(self._waiting), len(self._running), self._done, self._failed)
+    def tally(self) -> StageCounts:
+        return StageCounts(len(self._waiting), len(self._running), self._done, self._failed)
 
     def cancel(self) -> None:
         self.is_open = False

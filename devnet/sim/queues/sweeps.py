@@ -1,4 +1,4 @@
-"""Simulates sweeps with the real `Shepherd`, among sellers with full disks and dead machines.
+"""Simulates sweeps with the real `SweepSupervisor`, among full disks and dead machines.
 
     python -m devnet.sim.queues.sweeps SEEDS
 
@@ -15,21 +15,21 @@ import msgspec
 import trio
 from trio.testing import MockClock
 
-from devnet.sim.queues.sweep_sellers import JOB, NEVER, Seller
+from devnet.sim.queues.sweep_sellers import JOB, NEVER, SweepSeller
 from econode.exec.formats import messages
-from econode.exec.formats.queue_messages import Add, Member
+from econode.exec.formats.queue_messages import Add, ArrayMember
 from econode.exec.formats.sweep_rules import deal
 from econode.schemas.sweeps import SweepInput, SweepPlace, SweepResult, SweepRun, SweepTurn
 from node.exec.buyer import turns
-from node.exec.buyer.shepherd import Shepherd
+from node.exec.buyer.supervisor import SweepSupervisor
 from node.exec.queue.store import RunStore
-from protocols.exec.placing import Placement
+from protocols.exec.placing import SweepPlacement
 from protocols.exec.sweeps import Array, SweepRecord
 
 _HORIZON_S = 50_000.0
 
 
-class Result(NamedTuple):
+class SimulatedSweepResult(NamedTuple):
     """`lost` inputs are counted as neither done nor failed, or as done without having succeeded."""
 
     done: int
@@ -43,7 +43,7 @@ class _Crash(Exception):
     pass
 
 
-class _BlindPlacement(Placement):
+class _BlindPlacement(SweepPlacement):
     """The control: as in release 0.5.0, a seller that fails every input at once just looks fast."""
 
     def is_failing(self, array: Array) -> bool:
@@ -53,16 +53,16 @@ class _BlindPlacement(Placement):
         return False
 
 
-class _BlindShepherd(Shepherd):
-    def look(self) -> Placement:
+class _BlindSupervisor(SweepSupervisor):
+    def look(self) -> SweepPlacement:
         return _BlindPlacement(self.sweep, self.views, trio.current_time())
 
 
-class World:
+class SweepWorld:
     """The buyer's disk and line. `trouble` scales the chances of a crash and of a lost message."""
 
     def __init__(
-        self, dice: random.Random, sellers: list[Seller], sweep: SweepRecord, trouble: float
+        self, dice: random.Random, sellers: list[SweepSeller], sweep: SweepRecord, trouble: float
     ) -> None:
         self._dice = dice
         self.sellers = {b"%d" % number: seller for number, seller in enumerate(sellers)}
@@ -70,7 +70,7 @@ class World:
         self._trouble = trouble
         self._disk = msgspec.msgpack.encode(sweep)
         self.step_s = 1.0
-        self.shepherd_class = Shepherd
+        self.supervisor_class = SweepSupervisor
 
     def put(self, key: object, sweep: SweepRecord) -> None:
         """The sweep is the only record, and `flush` writes it as it is then."""
@@ -98,29 +98,29 @@ class World:
         """Run the buyer's node until the sweep has ended, and restart it after each crash."""
         while True:
             self.sweep = msgspec.msgpack.decode(self._disk, type=SweepRecord)
-            shepherd = self.shepherd_class(
+            supervisor = self.supervisor_class(
                 self.sweep, cast(RunStore, self), self.ask, trio.current_time
             )
             try:
                 async with trio.open_nursery() as nursery:
                     for array in self.sweep.arrays:
                         if not array.is_direct:
-                            nursery.start_soon(self._tend, shepherd, array)
-                    await self.attend(shepherd, nursery)
+                            nursery.start_soon(self._tend, supervisor, array)
+                    await self.attend(supervisor, nursery)
             except* _Crash:
                 await trio.sleep(self._dice.choice((1, 5, 200)))
             else:
                 return
 
-    async def attend(self, shepherd: Shepherd, nursery: trio.Nursery) -> None:
+    async def attend(self, supervisor: SweepSupervisor, nursery: trio.Nursery) -> None:
         """Nobody attends a detached sweep."""
 
-    async def _tend(self, shepherd: Shepherd, array: Array) -> None:
+    async def _tend(self, supervisor: SweepSupervisor, array: Array) -> None:
         seller = self.sellers[array.seller]
         while not array.has_ended or self.sweep.list_unfinished(array):
-            await shepherd.step(array)
+            await supervisor.step(array)
             if array.is_abandoned and not array.has_ended:
-                await shepherd.save()
+                await supervisor.save()
                 array.has_ended = True
             if seller.is_over and not seller.is_off(trio.current_time()):
                 array.has_ended = True
@@ -128,7 +128,7 @@ class World:
             await trio.sleep(self.step_s)
 
 
-class AttendedWorld(World):
+class AttendedWorld(SweepWorld):
     """Adds the command, which outlives its node. The last array is its own machine."""
 
     def __init__(self, *arguments: Any) -> None:
@@ -139,15 +139,15 @@ class AttendedWorld(World):
         self._sent: list[list[SweepRun]] = [[] for _ in self.sweep.arrays]
         self._results: list[list[SweepResult]] = [[] for _ in self.sweep.arrays]
 
-    async def attend(self, shepherd: Shepherd, nursery: trio.Nursery) -> None:
+    async def attend(self, supervisor: SweepSupervisor, nursery: trio.Nursery) -> None:
         sweep = self.sweep
         while True:
             news = zip(sweep.arrays, self._sent, self._results, strict=True)
             places = tuple(SweepPlace(None, None, x.slots, tuple(a), tuple(b)) for x, a, b in news)
-            turns.apply(shepherd, SweepTurn(b"", 1, sweep.count, 0, False, places))
-            shepherd.look().decide()
-            duties = turns.list_duties(shepherd)
-            await shepherd.save()
+            turns.apply(supervisor, SweepTurn(b"", 1, sweep.count, 0, False, places))
+            supervisor.look().decide()
+            duties = turns.list_duties(supervisor)
+            await supervisor.save()
             if duties.is_finished:
                 nursery.cancel_scope.cancel()
                 return
@@ -170,7 +170,7 @@ class AttendedWorld(World):
         elif is_fetch:
             outcome = seller.outcomes[run.id]
         else:
-            seller.serve(Add(b"", (Member(run.id, (b"%d" % run.index,), {}, b""),), False))
+            seller.serve(Add(b"", (ArrayMember(run.id, (b"%d" % run.index,), {}, b""),), False))
             self._taken.add((False, run))
             self._sent[number].append(run)
             return
@@ -185,7 +185,7 @@ class AttendedWorld(World):
 
 
 def _make_sweep(
-    sellers: list[Seller], count: int, may_repeat: bool, pinned: set[int]
+    sellers: list[SweepSeller], count: int, may_repeat: bool, pinned: set[int]
 ) -> SweepRecord:
     arrays = [Array(b"%d" % number, bytes(16), (b"",)) for number in range(len(sellers))]
     sweep = SweepRecord(JOB, b"", count, 1, 8, arrays, pinned, may_repeat=may_repeat)
@@ -195,7 +195,7 @@ def _make_sweep(
     return sweep
 
 
-def _run(world: World) -> float:
+def _run(world: SweepWorld) -> float:
     async def run() -> float:
         with trio.fail_after(_HORIZON_S):
             await world.run()
@@ -204,7 +204,7 @@ def _run(world: World) -> float:
     return trio.run(run, clock=MockClock(autojump_threshold=0))
 
 
-def _judge(world: World, seconds: float) -> Result:
+def _judge(world: SweepWorld, seconds: float) -> SimulatedSweepResult:
     sweep = world.sweep
     starts = Counter(index for seller in world.sellers.values() for index in seller.starts)
     done, failed = sweep.count_results()
@@ -216,16 +216,16 @@ def _judge(world: World, seconds: float) -> Result:
     if not any(array.has_refused for array in sweep.arrays):
         lost += sweep.count - len(sweep.endings)
     repeated = 0 if sweep.may_repeat else sum(count > 1 for count in starts.values())
-    return Result(done, failed, lost, repeated, seconds)
+    return SimulatedSweepResult(done, failed, lost, repeated, seconds)
 
 
-def _draw_sellers(dice: random.Random, may_retry: bool) -> list[Seller]:
+def _draw_sellers(dice: random.Random, may_retry: bool) -> list[SweepSeller]:
     def draw_span(chance: float) -> tuple[float, float]:
         begin_s = dice.uniform(0, 60)
         return (begin_s, begin_s + dice.choice((20, 150, 900))) if dice.random() < chance else NEVER
 
     return [
-        Seller(
+        SweepSeller(
             dice=dice,
             cores=dice.randint(1, 4),
             run_s=dice.choice((2, 10, 30)),
@@ -241,19 +241,19 @@ def _draw_sellers(dice: random.Random, may_retry: bool) -> list[Seller]:
     ]
 
 
-def simulate_accidents(seed: int) -> Result:
+def simulate_accidents(seed: int) -> SimulatedSweepResult:
     """A detached sweep among sellers that have accidents. One in three has `--retry`."""
     dice = random.Random(seed)
     may_retry = seed % 3 == 0
     sellers = _draw_sellers(dice, may_retry)
     count = dice.randint(5, 40)
     pinned = set(dice.sample(range(count), dice.choice((0, 0, 3))))
-    world = World(dice, sellers, _make_sweep(sellers, count, may_retry, pinned), trouble=1.0)
+    world = SweepWorld(dice, sellers, _make_sweep(sellers, count, may_retry, pinned), trouble=1.0)
     world.step_s = 10.0
     return _judge(world, _run(world))
 
 
-def simulate_attended(seed: int) -> Result:
+def simulate_attended(seed: int) -> SimulatedSweepResult:
     """Simulate an attended sweep with failing sellers. No input fails on the buyer's machine."""
     dice = random.Random(seed)
     sellers = _draw_sellers(dice, may_retry=False)
@@ -271,21 +271,21 @@ def simulate_attended(seed: int) -> Result:
     strays = [x for seller in sellers for x in seller.starts if x < sweep.home_only]
     repeated = len(world.starts_here) - len(set(world.starts_here))
     lost = count - len(world.endings) + len(strays)
-    return Result(done, len(world.endings) - done, lost, repeated, seconds)
+    return SimulatedSweepResult(done, len(world.endings) - done, lost, repeated, seconds)
 
 
-def simulate_failing_seller(seed: int, is_control: bool = False) -> Result:
+def simulate_failing_seller(seed: int, is_control: bool = False) -> SimulatedSweepResult:
     """1,000 inputs at three sellers, of which one fails each at once. The buyer stays on."""
     dice = random.Random(seed)
     run_s = dice.choice((5, 20, 120))
-    sellers = [Seller(dice=dice, cores=dice.choice((4, 8, 16)), run_s=run_s) for _ in range(3)]
+    sellers = [SweepSeller(dice=dice, cores=dice.choice((4, 8, 16)), run_s=run_s) for _ in range(3)]
     sellers[0].fails_everything = True
     sellers[0].run_s = 0.2
     for seller in sellers:
         seller.is_old = is_control
-    world = World(dice, sellers, _make_sweep(sellers, 1_000, False, set()), trouble=0.0)
+    world = SweepWorld(dice, sellers, _make_sweep(sellers, 1_000, False, set()), trouble=0.0)
     world.step_s = max(1.0, run_s / 20)
-    world.shepherd_class = _BlindShepherd if is_control else Shepherd
+    world.supervisor_class = _BlindSupervisor if is_control else SweepSupervisor
     return _judge(world, _run(world))
 
 

@@ -9,7 +9,14 @@ from collections import Counter
 from statistics import mean
 from typing import NamedTuple
 
-from devnet.sim.queues.machine import HOUR_S, WEEK_S, ArrivalQueue, Job, Machine, draw_length
+from devnet.sim.queues.machine import (
+    HOUR_S,
+    WEEK_S,
+    ArrivalQueue,
+    QueueMachine,
+    SimulatedJob,
+    draw_length,
+)
 from econode.exec.formats.states import RunState
 from protocols.sharing.queue import FairQueue
 
@@ -43,17 +50,19 @@ class Week(NamedTuple):
 
 def simulate_week(seed: int, kind: type[FairQueue] = FairQueue) -> Week:
     chance = random.Random(seed)
-    machine = Machine(CORES, kind=kind)
+    machine = QueueMachine(CORES, kind=kind)
     styles = {buyer: chance.choice(_STYLES) for buyer in _BUYERS}
     stops = sorted(chance.uniform(0, WEEK_S) for _ in range(chance.randint(0, 3)))
     outages = [draw_length(chance, 10, 4 * HOUR_S) for _ in stops]
-    jobs: list[Job] = []
+    jobs: list[SimulatedJob] = []
 
     def submit(buyer: bytes) -> None:
         style = styles[buyer]
         length_s = HOUR_S * draw_length(chance, *style.hours)
         may_retry = chance.random() < 0.5
-        jobs.append(Job(buyer, chance.choice(style.widths), length_s, machine.now, may_retry))
+        jobs.append(
+            SimulatedJob(buyer, chance.choice(style.widths), length_s, machine.now, may_retry)
+        )
         machine.add(jobs[-1])
 
     for buyer, style in styles.items():
@@ -79,14 +88,14 @@ def simulate_week(seed: int, kind: type[FairQueue] = FairQueue) -> Week:
     )
 
 
-def _run_until(machine: Machine, end: float) -> None:
+def _run_until(machine: QueueMachine, end: float) -> None:
     machine.decide()
     while machine.now < end:
         machine.advance(min(end, machine.next_event_at))
         machine.decide()
 
 
-def _find_longest_wait(jobs: list[Job]) -> float:
+def _find_longest_wait(jobs: list[SimulatedJob]) -> float:
     latest_start = dict.fromkeys(_BUYERS, 0.0)
     longest_s = 0.0
     for job in jobs:

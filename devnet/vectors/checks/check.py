@@ -3,8 +3,8 @@
 Each raises InvalidBytes (with the layer that refused) or another EconodeError; a vector is accepted
 if it returns without raising. Nothing is checked here that a node does not check itself.
 
-A `Setting` holds what a check needs besides the bytes, such as the committee. The layers are frame,
-cbor, cose, schema and semantics.
+A `Setting` holds what a check needs besides the bytes, such as the committee. The layers are
+frame, cbor, cose, schema and semantics.
 """
 
 from collections.abc import Callable
@@ -51,7 +51,7 @@ _CONTENTS = {
 }
 
 
-class Refused(Exception):
+class VectorRefused(Exception):
     """Econode's code rejected a vector's bytes; `layer` is the stage that rejected them."""
 
     def __init__(self, layer: Layer, reason: str) -> None:
@@ -62,7 +62,7 @@ class Refused(Exception):
 def run_check(name: str, setting: Setting, data: bytes) -> None:
     """Run the check called `name` on a vector's bytes.
 
-    Raises Refused if Econode rejects the bytes, and InvalidVectors if there is no such check.
+    Raises VectorRefused if Econode rejects the bytes, and InvalidVectors if there is no such check.
     """
     check = CHECKS.get(name)
     if check is None:
@@ -72,11 +72,11 @@ def run_check(name: str, setting: Setting, data: bytes) -> None:
     except InvalidVectors:
         raise
     except FrameViolation as error:
-        raise Refused("frame", str(error)) from None
+        raise VectorRefused("frame", str(error)) from None
     except InvalidBytes as error:
-        raise Refused(error.layer, error.reason) from None  # type: ignore[arg-type]
+        raise VectorRefused(error.layer, error.reason) from None  # type: ignore[arg-type]
     except (InvalidKey, EconodeError) as error:
-        raise Refused("semantics", str(error)) from None
+        raise VectorRefused("semantics", str(error)) from None
 
 
 def check_statement(setting: Setting, data: bytes) -> None:
@@ -211,7 +211,7 @@ CHECKS: dict[str, Check] = {
     "work_seal": check_cases.make_seal_check(cases.WorkSeal),
     "score_seal": check_cases.make_seal_check(cases.ScoreSeal),
     "report_seal": check_cases.make_seal_check(cases.ReportSeal),
-    "task_name": check_cases.make_seal_check(cases.TaskName),
+    "task_name": check_cases.make_seal_check(cases.TaskNameCase),
     "auction_name": check_cases.make_seal_check(cases.AuctionName),
     "network_id": check_cases.check_network_id,
     "committee_name": check_cases.check_committee_name,

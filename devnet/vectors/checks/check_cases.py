@@ -14,7 +14,6 @@ from devnet.vectors.cases import (
     AuctionCase,
     BatchCase,
     BlobCase,
-    Case,
     CommitteeName,
     MerkleCase,
     NetworkCase,
@@ -22,6 +21,7 @@ from devnet.vectors.cases import (
     SealCase,
     StateCase,
     StepCase,
+    VectorCase,
 )
 from devnet.vectors.form import Setting
 from identity import schema, sealing
@@ -33,7 +33,7 @@ from protocols.ledger.operations.receipts import check_receipt
 from protocols.ledger.requests import parse_request
 from protocols.messages import compute_batch_digest
 from protocols.pbft.committee import Committee
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.state_tree import compute_digest, is_chunk
 
 
@@ -41,7 +41,7 @@ class WrongResult(InvalidBytes):
     """The result in a case does not follow from its inputs."""
 
 
-def _read[T: Case](data: bytes, kind: type[T]) -> T:
+def _read[T: VectorCase](data: bytes, kind: type[T]) -> T:
     return schema.decode(data, kind, size_max=CASE_BYTES_MAX)
 
 
@@ -132,7 +132,7 @@ def run_step(case: StepCase) -> tuple[Chain, bytes]:
     return chain, hashlib.sha256(schema.encode(outcome.entry.header)).digest()
 
 
-def load_request(data: bytes, chain: Chain) -> Request:
+def load_request(data: bytes, chain: Chain) -> VerifiedOperation:
     committee = chain.get_committee()
     request, statement = parse_request(data, committee)
     statement.check(committee.network)

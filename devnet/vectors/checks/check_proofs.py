@@ -1,14 +1,15 @@
 """Checks test vectors with several signatures: certificates, forks, evidence, proofs, files.
 
 Each check raises if it rejects the bytes. A light proof shows a fact or a state to a reader that
-has no log, only the committee's members at some epoch (its anchor), which come from the `Setting`.
+has no log, only the committee's members at some epoch (its anchor), which come from the
+`Setting`.
 """
 
 import tempfile
 from pathlib import Path
 
 from crdt.heads import ForkProof, Prover, check_fork
-from crdt.replica import ProvenEntry, Replica
+from crdt.replica import EntryWithProof, Replica
 from devnet.vectors.cases import CASE_BYTES_MAX, EntryCase, FileCase
 from devnet.vectors.checks.check_cases import WrongResult, read_genesis
 from devnet.vectors.form import InvalidVectors, Setting
@@ -17,9 +18,9 @@ from identity.certificate import Certificate
 from identity.errors import InvalidCertificate
 from node.ledger.audit.formed_proofs import verify_members_proof
 from node.ledger.audit.imports import load_and_check
-from node.ledger.audit.proven import Trust
+from node.ledger.audit.proven import TrustRoots
 from protocols.auction.result_file import VerifiedResult, verify_result
-from protocols.ledger.evidence import Claim, Evidence
+from protocols.ledger.evidence import AllegedOffence, Evidence
 from protocols.ledger.evidence import check as check_claim
 from protocols.ledger.proofs import light, light_state
 from protocols.ledger.proofs.light_formed import decode_formed_proof
@@ -63,14 +64,14 @@ def check_certificate(setting: Setting, data: bytes) -> None:
 def check_entry(setting: Setting, data: bytes) -> None:
     """Check a log entry and its proof, as a node does that replicates the log."""
     case = schema.decode(data, EntryCase, size_max=CASE_BYTES_MAX)
-    Replica(make_prover(setting)).merge(ProvenEntry(case.entry, case.proof))
+    Replica(make_prover(setting)).merge(EntryWithProof(case.entry, case.proof))
 
 
 def check_fork_proof(setting: Setting, data: bytes) -> ForkProof:
     return check_fork(data, make_prover(setting))
 
 
-def check_evidence(setting: Setting, data: bytes) -> Claim:
+def check_evidence(setting: Setting, data: bytes) -> AllegedOffence:
     known = get_place(setting)
 
     def find(committee: bytes, epoch: int) -> Committee | None:
@@ -80,7 +81,7 @@ def check_evidence(setting: Setting, data: bytes) -> Claim:
     return check_claim(evidence, known.network, find)
 
 
-def check_light(setting: Setting, data: bytes) -> light.Proven:
+def check_light(setting: Setting, data: bytes) -> light.ProvenFacts:
     """Check a light proof of facts, trusting the setting's members as of the setting's epoch."""
     return light.verify_bundle(light.decode_bundle(data), _make_anchor(setting), setting.now_ms)
 
@@ -101,7 +102,7 @@ def check_formed_proof(setting: Setting, data: bytes) -> None:
     genesis, _ = read_genesis(case.genesis)
     members, facts = decode_formed_proof(case.file)
     bundle = light.decode_bundle(facts)
-    trust = Trust(genesis, light.make_anchor(genesis))
+    trust = TrustRoots(genesis, light.make_anchor(genesis))
     _, anchor = verify_members_proof(members, bundle.committee, trust, setting.now_ms)
     light.verify_bundle(bundle, anchor, setting.now_ms)
 

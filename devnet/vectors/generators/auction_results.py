@@ -1,7 +1,7 @@
 """Test vectors of the files that prove an auction's result: its inputs, winners and signers.
 
-Each auction is played in a `Village`, a small committee with the real rules. Its result is a fact
-(a record) in a log entry, and the file proves that a quorum of the members signed that entry.
+Each auction is played in a `VectorVillage`, a small committee with the real rules. Its result is a
+fact (a record) in a log entry, and the file proves that a quorum of the members signed that entry.
 """
 
 from collections.abc import Callable, Iterator
@@ -21,11 +21,11 @@ from devnet.vectors.fixtures.places import (
     STRANGER,
 )
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.generators.proofs import QUORUM, certify, list_spellings
 from devnet.vectors.scenarios.sales import CAP, SALES
 from devnet.vectors.scenarios.stories import STORIES
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from identity import cbor, schema
 from protocols.auction.result_file import ResultFile, encode_result
 from protocols.ledger.proofs import light
@@ -49,13 +49,13 @@ def make_files() -> Iterator[VectorFile]:
 class _Held:
     """A finished auction, from which valid and forged result files are made."""
 
-    def __init__(self, village: Village, entry: log.Entry, fact: Result) -> None:
+    def __init__(self, village: VectorVillage, entry: log.Entry, fact: Result) -> None:
         self.village = village
         self.entry = entry
         self.fact = fact
 
     @classmethod
-    def find(cls, village: Village, kind: type[Result]) -> _Held:
+    def find(cls, village: VectorVillage, kind: type[Result]) -> _Held:
         """Find the first fact of type `kind`, an auction's result, in the village's log."""
         told = ((case, f) for case, facts in village.steps for f in facts if isinstance(f, kind))
         case, fact = next(told)
@@ -125,7 +125,7 @@ class _Held:
         return _Held(self.village, entry, fact).prove()
 
 
-def _draft(flag: str, comment: str, file: ResultFile, layer: Layer | None = None) -> Draft:
+def _draft(flag: str, comment: str, file: ResultFile, layer: Layer | None = None) -> VectorDraft:
     """Make the draft of a test vector for a result file.
 
     If the vector tests the auction's result rather than its proof, the draft also shows the decoded
@@ -134,11 +134,13 @@ def _draft(flag: str, comment: str, file: ResultFile, layer: Layer | None = None
     data = encode_result(file)
     content = file.proof.entry.facts[0].data
     if flag not in ("Valid", "WrongInput", "WrongResult"):
-        return Draft(flag, comment, data, layer)
-    return Draft(flag, comment, data, layer, cbor.decode(content, size_max=len(content)), content)
+        return VectorDraft(flag, comment, data, layer)
+    return VectorDraft(
+        flag, comment, data, layer, cbor.decode(content, size_max=len(content)), content
+    )
 
 
-def _list_drafts(held: list[_Held]) -> Iterator[Draft]:
+def _list_drafts(held: list[_Held]) -> Iterator[VectorDraft]:
     for each in held:
         comment = _describe(each.fact)
         yield _draft("Valid", comment, each.prove())
@@ -215,7 +217,7 @@ def _list_award_lies(fact: Awarded) -> Iterator[tuple[str, str, Result]]:
 # --- forged proofs -------------------------------------------------------------------------------
 
 
-def _list_certificates(held: _Held) -> Iterator[Draft]:
+def _list_certificates(held: _Held) -> Iterator[VectorDraft]:
     """Yield files with the true result, but without a valid certificate of a quorum."""
     proven = held.prove().proof.certificate
     for flag, comment, changes, layer in (
@@ -241,7 +243,7 @@ def _turn(data: bytes) -> bytes:
     return data[:-1] + bytes([data[-1] ^ 1])
 
 
-def _list_places(held: _Held) -> Iterator[Draft]:
+def _list_places(held: _Held) -> Iterator[VectorDraft]:
     """Yield files whose proof is for another network, committee, Merkle position or fact."""
     for flag, comment, changes, layer in (
         (
@@ -271,14 +273,14 @@ def _list_places(held: _Held) -> Iterator[Draft]:
     yield _draft("WrongSubject", "it proves how something else began", file, "schema")
 
 
-def _list_forms(held: _Held) -> Iterator[Draft]:
+def _list_forms(held: _Held) -> Iterator[VectorDraft]:
     data = encode_result(held.prove())
     value = cbor.decode(data, size_max=len(data))
     for comment, changed in (
         ("another version", [value[0], 2, *value[2:]]),
         ("another format", ["econode/light", *value[1:]]),
     ):
-        yield Draft("OtherForm", comment, cbor.encode(changed), "schema")
+        yield VectorDraft("OtherForm", comment, cbor.encode(changed), "schema")
     digest = [*value[:2], bytes(32), value[3]]
-    yield Draft("ChangedByte", "the digest of another payload", cbor.encode(digest), "schema")
+    yield VectorDraft("ChangedByte", "the digest of another payload", cbor.encode(digest), "schema")
     yield from list_spellings(value)

@@ -13,7 +13,7 @@ import zstandard
 from devnet.vectors.fixtures.kinds import describe
 from devnet.vectors.fixtures.places import CLIENT, digest
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from econode.exec.formats import queue_messages as runs
 from econode.exec.formats import steps, streams
 from econode.exec.formats import system_messages as systems
@@ -32,7 +32,7 @@ from econode.exec.formats.states import RunState
 _JOB = digest("job")
 _RUN = digest("run")[:16]
 _RECIPE = make_key(b"manifest")
-_USAGE = runs.Usage(1_000, 1_500, ((980, 1 << 20), (1_000, 2 << 20)))
+_USAGE = runs.RunUsage(1_000, 1_500, ((980, 1 << 20), (1_000, 2 << 20)))
 _ORDER = Order(
     job=_JOB,
     argv=(b"make", b"all"),
@@ -57,18 +57,21 @@ _ENTRY = runs.QueueEntry(
     borrows=False,
     memory_bytes=1 << 30,
     gpus=0,
-    tally=runs.Tally(waiting=1),
+    tally=runs.StageCounts(waiting=1),
 )
-_FILE = systems.ListedFile(make_key(_RECIPE), 7)
+_FILE = systems.SystemFileIndex(make_key(_RECIPE), 7)
 _SHORT_ID = ("run", _RUN[:-1])
 CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
     (_ORDER, [("argv", []), ("bid", NO_BID - 1), ("bid", BID_MAX + 1), ("rate", -1)]),
-    (Outcome(0, tally=runs.Tally(done=1), core_ms=1_980, usage=_USAGE), [("exit_code", 256)]),
-    (runs.Add(_RUN[::-1], (runs.Member(_RUN, (b"true",), {}, _RECIPE),), True), [("sale", b"")]),
+    (Outcome(0, tally=runs.StageCounts(done=1), core_ms=1_980, usage=_USAGE), [("exit_code", 256)]),
+    (
+        runs.Add(_RUN[::-1], (runs.ArrayMember(_RUN, (b"true",), {}, _RECIPE),), True),
+        [("sale", b"")],
+    ),
     (runs.Withdraw((_RUN,)), [("runs", [_RUN[:-1]])]),
     (runs.Withdrawn((_RUN,)), [("runs", [_RUN + b"\0"])]),
     (runs.ListQueue(wants_prices=True), []),
-    (runs.QueueListing(4, 1, (_ENTRY,), 0, (runs.PricePoint(9_000, 162, 125),)), [("cores", -1)]),
+    (runs.QueueListing(4, 1, (_ENTRY,), 0, (runs.RatePoint(9_000, 162, 125),)), [("cores", -1)]),
     (runs.Survey((_RUN,)), [("runs", [_RUN[:-1]])]),
     (
         Surveyed(
@@ -109,7 +112,10 @@ CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
         systems.Reads(8, needed=(_FILE,)),
         [("needed", [[_RECIPE[:-1], 7]]), ("likely", [[_RECIPE, -1]])],
     ),
-    (systems.Supply([systems.Block(_FILE, 0, b"hello\n")]), [("changed", [[_RECIPE, 1_000_000]])]),
+    (
+        systems.Supply([systems.SystemBlock(_FILE, 0, b"hello\n")]),
+        [("changed", [[_RECIPE, 1_000_000]])],
+    ),
 )
 """A valid message of each type, and values that its fields must not have."""
 _SINGLE_SEGMENT = b"\xa0"
@@ -134,11 +140,13 @@ def _make_frame(content: bytes, stated_size: int | None = None) -> bytes:
     return zstandard.FRAME_HEADER + _SINGLE_SEGMENT + size.to_bytes(4, "little") + last_raw_block
 
 
-def _make_draft(flag: str, comment: str, value: Any, layer: Layer | None = None) -> Draft:
-    return Draft(flag, comment, _make_frame(msgspec.msgpack.encode(value)), layer)
+def _make_draft(flag: str, comment: str, value: Any, layer: Layer | None = None) -> VectorDraft:
+    return VectorDraft(flag, comment, _make_frame(msgspec.msgpack.encode(value)), layer)
 
 
-def _list_drafts(message: msgspec.Struct, beyond_bounds: list[tuple[str, Any]]) -> Iterator[Draft]:
+def _list_drafts(
+    message: msgspec.Struct, beyond_bounds: list[tuple[str, Any]]
+) -> Iterator[VectorDraft]:
     content = msgspec.msgpack.encode(message)
     value = msgspec.msgpack.decode(content)
     fields = msgspec.structs.fields(message)
@@ -163,4 +171,4 @@ def _list_drafts(message: msgspec.Struct, beyond_bounds: list[tuple[str, Any]]) 
         ("TooLong", "a stated size above 4 MiB", _make_frame(content, MESSAGE_BYTES_MAX + 1)),
         ("Malformed", "without a frame", content),
     ):
-        yield Draft(flag, comment, data, "schema")
+        yield VectorDraft(flag, comment, data, "schema")

@@ -22,7 +22,7 @@ from devnet.vectors.fixtures.places import (
     digest,
 )
 from devnet.vectors.form import Layer, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.generators.proofs import KNOWN, certify, list_spellings, prove
 from identity import cbor, schema
 from identity.keys import PrivateKey
@@ -52,13 +52,13 @@ def _certified_heads(**changes: Any) -> tuple[bytes, bytes]:
     )
 
 
-def _list_forks() -> Iterator[Draft]:
+def _list_forks() -> Iterator[VectorDraft]:
     def draft(
         flag: str, comment: str, author: bytes, pair: Sequence[bytes], layer: Layer | None = None
-    ) -> Draft:
+    ) -> VectorDraft:
         value = [author, list(pair)]
         data = cbor.encode(value)
-        return Draft(flag, comment, data, layer, value, data)
+        return VectorDraft(flag, comment, data, layer, value, data)
 
     me = CLIENT.public
     (one, other) = sorted(_heads())
@@ -104,7 +104,7 @@ def _list_forks() -> Iterator[Draft]:
         ("an author of 20 bytes", [bytes(20), [one, other]]),
     ):
         data = cbor.encode(value)
-        yield Draft("OtherForm", words, data, "cose", value, data)
+        yield VectorDraft("OtherForm", words, data, "cose", value, data)
     yield from list_spellings([me, [one, other]])
 
 
@@ -125,13 +125,13 @@ def _draft_evidence(
     subject: bytes,
     pair: Sequence[bytes],
     layer: Layer | None = None,
-) -> Draft:
+) -> VectorDraft:
     value = {"kind": kind, "subject": subject, "first": pair[0], "second": pair[1]}
     data = cbor.encode(value)
-    return Draft(flag, comment, data, layer, value, data)
+    return VectorDraft(flag, comment, data, layer, value, data)
 
 
-def _list_evidence() -> Iterator[Draft]:
+def _list_evidence() -> Iterator[VectorDraft]:
     one, other = BATCHES
     yield _draft_evidence("Valid", "two prepares", "votes", COMMITTEE, PREPARES)
     yield _draft_evidence("Valid", "two commits", "votes", COMMITTEE, COMMITS)
@@ -173,7 +173,7 @@ def _list_evidence() -> Iterator[Draft]:
     yield from _misname_evidence()
 
 
-def _misplace_evidence() -> Iterator[Draft]:
+def _misplace_evidence() -> Iterator[VectorDraft]:
     """Invalid evidence: votes of two signers, of non-members, or signed for another context."""
     one, other = BATCHES
     theirs = _vote("prepare", Prepare(1, 50, other), MEMBERS[2])
@@ -225,7 +225,7 @@ def _misplace_evidence() -> Iterator[Draft]:
     )
 
 
-def _misname_evidence() -> Iterator[Draft]:
+def _misname_evidence() -> Iterator[VectorDraft]:
     """Evidence whose kind or subject does not match its statements."""
     yield _draft_evidence(
         "WrongSubject", "a peer, for two prepares", "votes", CLIENT.public, PREPARES, "schema"

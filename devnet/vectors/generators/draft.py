@@ -28,7 +28,7 @@ from identity import cbor
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class VectorDraft:
     """A vector without its id: its flags, comment and bytes. Without a `layer` it is valid."""
 
     flags: str | tuple[str, ...]
@@ -65,10 +65,10 @@ class Draft:
 
 def plain(
     flags: str | tuple[str, ...], comment: str, value: Any, layer: Layer | None = None
-) -> Draft:
+) -> VectorDraft:
     """A draft of a plain value in deterministic CBOR."""
     data = cbor.encode(value)
-    return Draft(flags, comment, data, layer, value, data)
+    return VectorDraft(flags, comment, data, layer, value, data)
 
 
 def _hyphenate(flag: str) -> str:
@@ -80,7 +80,7 @@ def make_file(
     check: str,
     about: str,
     setting: Setting,
-    drafts: Iterable[Draft],
+    drafts: Iterable[VectorDraft],
     cell_max: int = CELL_TESTS_MAX,
 ) -> VectorFile:
     """The file of a kind: at most `cell_max` vectors per flag, and no bytes twice."""

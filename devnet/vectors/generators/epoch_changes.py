@@ -27,7 +27,7 @@ from devnet.vectors.fixtures.places import (
     make_key,
 )
 from devnet.vectors.form import VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.generators.proofs import KNOWN, QUORUM, certify
 from identity import cbor, schema
 from protocols.ledger.proofs import light
@@ -45,7 +45,9 @@ def make_files() -> Iterator[VectorFile]:
     yield make_file("epoch-change", "light", about, setting, _list_epochs())
     stale = msgspec.structs.replace(setting, now_ms=CREATED_MS + setting.unbonding_ms + 1)
     about = "The same, for a reader that trusts members of an epoch too long ago."
-    drafts = [Draft("Stale", "an anchor older than unbonding_ms", _bundle().encode(), "semantics")]
+    drafts = [
+        VectorDraft("Stale", "an anchor older than unbonding_ms", _bundle().encode(), "semantics")
+    ]
     yield make_file("epoch-change-stale", "light", about, stale, drafts)
 
 
@@ -95,12 +97,12 @@ def _bundle(**changes: Any) -> _Bundle:
     return _Bundle(**changes)
 
 
-def _list_epochs() -> Iterator[Draft]:
+def _list_epochs() -> Iterator[VectorDraft]:
     assert FIRST.q == QUORUM
     joiner = make_key("joiner")
-    yield Draft("Valid", "a member joins, all five certify what follows", _bundle().encode())
+    yield VectorDraft("Valid", "a member joins, all five certify what follows", _bundle().encode())
     four = _bundle(next_signers=[*MEMBERS[:3], joiner])
-    yield Draft("Valid", "four of the five certify what follows", four.encode())
+    yield VectorDraft("Valid", "four of the five certify what follows", four.encode())
     for flag, words, changes, layer in (
         ("TooFewSigners", "two of four end the epoch", {"signers": MEMBERS[:2]}, "semantics"),
         (
@@ -140,11 +142,17 @@ def _list_epochs() -> Iterator[Draft]:
         ),
         ("RepeatedSigner", "a member twice", {"members": (MEMBER_KEYS[0],) * 2}, "schema"),
     ):
-        yield Draft(flag, words, _bundle(**changes).encode(), layer)  # type: ignore[arg-type]
+        yield VectorDraft(flag, words, _bundle(**changes).encode(), layer)  # type: ignore[arg-type]
     data = _bundle().encode()
-    yield Draft("ChangedByte", "a byte of the payload", data[:-9] + b"\0" + data[-8:], "schema")
-    yield Draft("Truncated", "without its last byte", data[:-1], "cbor")
-    yield Draft("TrailingBytes", "a byte after it", data + b"\0", "cbor")
+    yield VectorDraft(
+        "ChangedByte", "a byte of the payload", data[:-9] + b"\0" + data[-8:], "schema"
+    )
+    yield VectorDraft("Truncated", "without its last byte", data[:-1], "cbor")
+    yield VectorDraft("TrailingBytes", "a byte after it", data + b"\0", "cbor")
     value = cbor.decode(data, size_max=len(data))
-    yield Draft("OtherForm", "another version", cbor.encode([value[0], 2, *value[2:]]), "schema")
-    yield Draft("OtherForm", "another format", cbor.encode(["econode/lite", *value[1:]]), "schema")
+    yield VectorDraft(
+        "OtherForm", "another version", cbor.encode([value[0], 2, *value[2:]]), "schema"
+    )
+    yield VectorDraft(
+        "OtherForm", "another format", cbor.encode(["econode/lite", *value[1:]]), "schema"
+    )

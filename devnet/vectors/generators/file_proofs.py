@@ -1,8 +1,8 @@
 """Makes valid and invalid test vectors of four formats of files.
 
 They are proofs of a committee's whole state, proofs from a committee that another one has formed,
-encrypted inputs and results (blobs), and exported logs. The data comes from a `Village`, a small
-simulated committee.
+encrypted inputs and results (blobs), and exported logs. The data comes from a `VectorVillage`, a
+small simulated committee.
 """
 
 from collections.abc import Iterator, Sequence
@@ -18,11 +18,11 @@ from devnet.vectors.cases import BlobCase, FileCase, StepCase
 from devnet.vectors.checks.check_cases import load_chain, load_request
 from devnet.vectors.fixtures.places import CREATED_MS, MEMBERS, STRANGER, Seal, digest, make_key
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.generators.proofs import QUORUM
 from devnet.vectors.scenarios.formed import Formation
 from devnet.vectors.scenarios.stories import commit_reveal
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from identity import schema, sealing
 from protocols.ledger.proofs import archive, light
 from protocols.ledger.proofs.light_formed import FormedProof, encode_formed_proof
@@ -40,7 +40,7 @@ _NOW_MS = CREATED_MS + 1_000_000
 
 
 def make_files() -> Iterator[VectorFile]:
-    with Village.under_version(SUPPORTED):
+    with VectorVillage.under_version(SUPPORTED):
         village = commit_reveal()
         formation = Formation()
     committee = village.committee
@@ -69,7 +69,7 @@ def _flip(data: bytes) -> bytes:
 
 
 def _bundle_state(
-    village: Village, signers: int = QUORUM, kind: str = CHECKPOINT_KIND
+    village: VectorVillage, signers: int = QUORUM, kind: str = CHECKPOINT_KIND
 ) -> StateBundle:
     chain = village.chain
     committee = village.committee
@@ -78,10 +78,12 @@ def _bundle_state(
     return StateBundle(committee.network, committee.id, (), certificate, chain.dump_state())
 
 
-def _list_state_proofs(village: Village) -> Iterator[Draft]:
+def _list_state_proofs(village: VectorVillage) -> Iterator[VectorDraft]:
     good = _bundle_state(village)
-    yield Draft("Valid", "certified by a quorum", encode_state(good))
-    yield Draft("Valid", "certified by all", encode_state(_bundle_state(village, len(MEMBERS))))
+    yield VectorDraft("Valid", "certified by a quorum", encode_state(good))
+    yield VectorDraft(
+        "Valid", "certified by all", encode_state(_bundle_state(village, len(MEMBERS)))
+    )
     wrong: tuple[tuple[str, str, StateBundle, Layer], ...] = (
         ("TooFewSigners", "two of four members", _bundle_state(village, QUORUM - 1), "semantics"),
         ("WrongType", "signed as a head", _bundle_state(village, kind=log.HEAD_KIND), "semantics"),
@@ -89,12 +91,14 @@ def _list_state_proofs(village: Village) -> Iterator[Draft]:
         ("WrongNetwork", "of another network", replace(good, network=digest("other")), "schema"),
     )
     for flag, comment, bundle, layer in wrong:
-        yield Draft(flag, comment, encode_state(bundle), layer)
-    yield Draft("ChangedByte", "not what its digest covers", _flip(encode_state(good)), "schema")
-    yield Draft("Truncated", "without its last byte", encode_state(good)[:-1], "cbor")
+        yield VectorDraft(flag, comment, encode_state(bundle), layer)
+    yield VectorDraft(
+        "ChangedByte", "not what its digest covers", _flip(encode_state(good)), "schema"
+    )
+    yield VectorDraft("Truncated", "without its last byte", encode_state(good)[:-1], "cbor")
 
 
-def _list_formed_proofs(formation: Formation) -> Iterator[Draft]:
+def _list_formed_proofs(formation: Formation) -> Iterator[VectorDraft]:
     parent = formation.parent
     child = formation.child
     facts, exported = formation.export_to_parent("m1", STRANGER.public, 40)
@@ -112,7 +116,7 @@ def _list_formed_proofs(formation: Formation) -> Iterator[Draft]:
     )
     for flag, comment, members, proven, layer in cases:
         file = encode_formed_proof(FormedProof(members, proven))
-        yield Draft(
+        yield VectorDraft(
             flag, comment, schema.encode(FileCase(schema.encode(parent.genesis), file)), layer
         )
 
@@ -138,7 +142,7 @@ def _make_blob(content: bytes, result: bytes) -> BlobCase:
     )
 
 
-def _list_blobs() -> Iterator[Draft]:
+def _list_blobs() -> Iterator[VectorDraft]:
     good = _make_blob(b"a private input", b"its result")
     as_input = sealing.seal(good.secret, good.result)
     cases: tuple[tuple[str, str, BlobCase], ...] = (
@@ -153,10 +157,12 @@ def _list_blobs() -> Iterator[Draft]:
     )
     for flag, comment, case in cases:
         is_valid = flag in ("Valid", "EdgeOfBounds")
-        yield Draft(flag, comment, schema.encode(case), None if is_valid else "semantics")
+        yield VectorDraft(flag, comment, schema.encode(case), None if is_valid else "semantics")
 
 
-def _record_batch(village: Village, step: StepCase, signers: int = QUORUM) -> archive.BatchRecord:
+def _record_batch(
+    village: VectorVillage, step: StepCase, signers: int = QUORUM
+) -> archive.BatchRecord:
     chain = load_chain(step)
     committee = village.committee
     digests = [load_request(data, chain).digest for data in step.operations]
@@ -172,7 +178,7 @@ def _write_archive(records: Sequence[archive.AnyRecord]) -> bytes:
     return b"".join(map(writer.encode, records)) + writer.encode_end()
 
 
-def _list_archives(village: Village) -> Iterator[Draft]:
+def _list_archives(village: VectorVillage) -> Iterator[VectorDraft]:
     committee = village.committee
     steps = [step for step, _ in village.steps[:2]]
     header = archive.LogsHeader("econode/logs", 1, committee.network, (committee.id,), "none", None)
@@ -200,7 +206,7 @@ def _list_archives(village: Village) -> Iterator[Draft]:
     )
     for flag, comment, file in cases:
         data = schema.encode(FileCase(schema.encode(village.genesis), file))
-        yield Draft(flag, comment, data, None if flag == "Valid" else "semantics")
+        yield VectorDraft(flag, comment, data, None if flag == "Valid" else "semantics")
 
 
 def _flip_digest(file: bytes) -> bytes:

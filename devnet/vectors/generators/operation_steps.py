@@ -16,9 +16,9 @@ from devnet.vectors.cases import StepCase
 from devnet.vectors.checks.check_cases import load_chain, load_request
 from devnet.vectors.fixtures.places import CLIENT, make_key
 from devnet.vectors.form import Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.scenarios.rare_stories import RARE_STORIES
-from devnet.vectors.scenarios.village import Village, list_tags
+from devnet.vectors.scenarios.village import VectorVillage, list_tags
 from devnet.vectors.traces.economy_traces import ALL_STORIES
 from identity import envelope, schema
 from identity.keys import PrivateKey
@@ -46,7 +46,7 @@ def name_kind(operation: str) -> str:
 
 
 def make_files() -> Iterator[VectorFile]:
-    with Village.under_version(SUPPORTED):
+    with VectorVillage.under_version(SUPPORTED):
         villages = [story() for story in (*ALL_STORIES.values(), *RARE_STORIES)]
     by_type: dict[str, list[Step]] = defaultdict(list)
     for village in villages:
@@ -115,7 +115,7 @@ def _choose(steps: Sequence[Step]) -> list[Step]:
     return chosen
 
 
-def _provoke_rejection(done: StepCase, villages: Sequence[Village]) -> Step:
+def _provoke_rejection(done: StepCase, villages: Sequence[VectorVillage]) -> Step:
     """Repeat the operation of the step `done` so that the rules reject it, and return that step.
 
     The same account signs it first. If that is accepted, an account that can pay only the fee does.
@@ -141,10 +141,10 @@ def _act(before: StepCase, key: PrivateKey, body: AnyBody) -> Step:
     return _execute(before, [envelope.sign(key, context, payload).data])
 
 
-def _list_drafts(steps: Sequence[Step]) -> Iterator[Draft]:
+def _list_drafts(steps: Sequence[Step]) -> Iterator[VectorDraft]:
     for case, facts in steps:
         if (reason := _find_reason(facts)) is None:
             comment = f"gives {', '.join(dict.fromkeys(list_tags(facts))) or 'no fact'}"
-            yield Draft("Valid", comment, schema.encode(case))
+            yield VectorDraft("Valid", comment, schema.encode(case))
         else:
-            yield Draft("Rejection", f"is rejected as {reason}", schema.encode(case))
+            yield VectorDraft("Rejection", f"is rejected as {reason}", schema.encode(case))

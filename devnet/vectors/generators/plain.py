@@ -15,10 +15,10 @@ from devnet.vectors.fixtures import cbor_texts, curve
 from devnet.vectors.fixtures.faults import list_faults
 from devnet.vectors.fixtures.kinds import describe, name_rule
 from devnet.vectors.fixtures.places import CLIENT, COMMITTEE, MEMBER_KEYS, STRANGER
-from devnet.vectors.fixtures.sample import Sampler, Size
+from devnet.vectors.fixtures.sample import Size, ValueSampler
 from devnet.vectors.fixtures.spelling import misspell
 from devnet.vectors.form import CELL_TESTS_MAX, Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file, plain
+from devnet.vectors.generators.draft import VectorDraft, make_file, plain
 from devnet.vectors.generators.statements import PAYLOAD_FAULTS
 from identity import cbor, keys
 from node.network.links.framing import FRAME_BYTES_MAX as LENGTH_MAX
@@ -37,7 +37,11 @@ UNION_TESTS_MAX = 1
 
 def make_files() -> Iterator[VectorFile]:
     yield make_file(
-        "peer-ids", "peer_id", "PeerIds of accounts, as ASCII text.", Setting(), _list_peer_ids()
+        "peer-ids",
+        "peer_id",
+        "PeerIds of accounts, as ASCII text.",
+        Setting(),
+        _list_peer_ids(),
     )
     yield from _make_cbor()
     about = "A stream of frames, each a length and a hop message, up to its end."
@@ -71,20 +75,20 @@ def make_files() -> Iterator[VectorFile]:
             yield make_file(tag, check, describe(struct), setting, drafts, UNION_TESTS_MAX)
 
 
-def _list_call_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
+def _list_call_message(struct: type[msgspec.Struct]) -> Iterator[VectorDraft]:
     """Yield test vectors of a message of direct calls, with one that has all optional fields."""
     yield from _list_plain(struct, is_open=True)
     rule = name_rule(struct)
-    value = Sampler(rule, with_optional=True).make(struct, "usual")
+    value = ValueSampler(rule, with_optional=True).make(struct, "usual")
     assert isinstance(value, dict)
-    if value != Sampler(rule).make(struct, "usual"):
+    if value != ValueSampler(rule).make(struct, "usual"):
         yield plain("OptionalField", "with all optional fields", value)
     if struct is calls.Quote:
         bid = value["bid"] | {"waits": []}
         yield plain("Malformed", "a bid without a wait", value | {"bid": bid}, "schema")
 
 
-def _list_side_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
+def _list_side_message(struct: type[msgspec.Struct]) -> Iterator[VectorDraft]:
     """Yield test vectors of a message that belongs to an owner's machines or to spaces.
 
     The `heads` field of `SpaceWantEntries` gets a real value, since its type (bytes) does not
@@ -94,25 +98,25 @@ def _list_side_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
     return _list_plain(struct, True, {"heads": heads} if struct is spaces.SpaceWantEntries else {})
 
 
-def _list_file_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
+def _list_file_message(struct: type[msgspec.Struct]) -> Iterator[VectorDraft]:
     """Yield test vectors of a message of file transfers. The field's type does not limit a file's
     size, so the vectors at and beyond that limit are made here.
     """
-    value = Sampler(name_rule(struct)).make(struct, "most")
+    value = ValueSampler(name_rule(struct)).make(struct, "most")
     assert isinstance(value, dict)
     root, _ = value["file"]
     yield plain("EdgeOfBounds", "the largest file", value | {"file": [root, FILE_BYTES_MAX]})
     beyond = cbor.encode(value | {"file": [root, FILE_BYTES_MAX + 1]})
-    yield Draft("OutOfBounds", "a file of one byte more than 64 GiB", beyond, "schema")
+    yield VectorDraft("OutOfBounds", "a file of one byte more than 64 GiB", beyond, "schema")
     for draft in _list_plain(struct, is_open=True):
         if "EdgeOfBounds" not in draft.all_flags:
             yield draft
 
 
-def _list_peer_ids() -> Iterator[Draft]:
-    def draft(flag: str, comment: str, text: str) -> Draft:
+def _list_peer_ids() -> Iterator[VectorDraft]:
+    def draft(flag: str, comment: str, text: str) -> VectorDraft:
         layer: Layer | None = None if flag == "Valid" else "semantics"
-        return Draft(flag, comment, text.encode(), layer)
+        return VectorDraft(flag, comment, text.encode(), layer)
 
     for key in (CLIENT.public, STRANGER.public, *MEMBER_KEYS[:3]):
         yield draft("Valid", f"of {key.hex()}", keys.compute_peer_id(key))
@@ -158,7 +162,7 @@ def _make_cbor() -> Iterator[VectorFile]:
     yield make_file("cbor-hop", "cbor_hop", about, setting, _list_cbor(is_hop=True))
 
 
-def _list_cbor(is_hop: bool) -> Iterator[Draft]:
+def _list_cbor(is_hop: bool) -> Iterator[VectorDraft]:
     for comment, value in cbor_texts.VALUES.items():
         yield plain("Valid", comment, value)
     for comment, value in cbor_texts.EDGES.items():
@@ -167,50 +171,54 @@ def _list_cbor(is_hop: bool) -> Iterator[Draft]:
         for comment, text in texts.items():
             data = bytes.fromhex(text)
             if is_hop:
-                yield Draft(flag, comment, data, verdict="acceptable")
+                yield VectorDraft(flag, comment, data, verdict="acceptable")
             else:
-                yield Draft(flag, comment, data, "cbor")
+                yield VectorDraft(flag, comment, data, "cbor")
     for flag, texts in cbor_texts.REFUSED.items():
         for comment, text in texts.items():
-            yield Draft(flag, comment, bytes.fromhex(text), "cbor")
+            yield VectorDraft(flag, comment, bytes.fromhex(text), "cbor")
     for opening in (b"\x81", b"\xa1\x61a"):
         for depth in (17, 1_000):
             data = opening * depth + b"\x00"
-            yield Draft("TooDeep", f"{depth} levels of {opening.hex()}", data, "cbor")
+            yield VectorDraft("TooDeep", f"{depth} levels of {opening.hex()}", data, "cbor")
     long = cbor.encode(bytes(CBOR_BYTES_MAX))
-    yield Draft("TooLong", f"{len(long)} bytes, at most {CBOR_BYTES_MAX} here", long, "cbor")
+    yield VectorDraft("TooLong", f"{len(long)} bytes, at most {CBOR_BYTES_MAX} here", long, "cbor")
 
 
-def _list_frames() -> Iterator[Draft]:
+def _list_frames() -> Iterator[VectorDraft]:
     ask = cbor.encode({"type": "ask_state", "committee": COMMITTEE, "after": 7})
     fetch = cbor.encode({"type": "fetch_batches", "committee": COMMITTEE, "start": 1})
 
     def frame(data: bytes, size: int | None = None) -> bytes:
         return (len(data) if size is None else size).to_bytes(4) + data
 
-    yield Draft("Valid", "one frame", frame(ask))
-    yield Draft("Valid", "two frames in one chunk", frame(ask) + frame(fetch))
-    yield Draft("Valid", "nothing", b"")
-    yield Draft("FrameLength", "a length of 0", frame(b""), "frame")
-    yield Draft("FrameLength", "a length of 0 after a frame", frame(ask) + frame(b""), "frame")
-    yield Draft("FrameLength", "one beyond the bound", frame(ask, LENGTH_MAX + 1), "frame")
-    yield Draft("FrameLength", "the highest length", frame(ask, 0xFFFFFFFF), "frame")
-    yield Draft(
+    yield VectorDraft("Valid", "one frame", frame(ask))
+    yield VectorDraft("Valid", "two frames in one chunk", frame(ask) + frame(fetch))
+    yield VectorDraft("Valid", "nothing", b"")
+    yield VectorDraft("FrameLength", "a length of 0", frame(b""), "frame")
+    yield VectorDraft(
+        "FrameLength", "a length of 0 after a frame", frame(ask) + frame(b""), "frame"
+    )
+    yield VectorDraft("FrameLength", "one beyond the bound", frame(ask, LENGTH_MAX + 1), "frame")
+    yield VectorDraft("FrameLength", "the highest length", frame(ask, 0xFFFFFFFF), "frame")
+    yield VectorDraft(
         "FrameLength", "a length in little-endian", len(ask).to_bytes(4, "little") + ask, "frame"
     )
-    yield Draft("Truncated", "half a frame", frame(ask)[:-5], "frame")
-    yield Draft("Truncated", "half a length", frame(ask) + b"\0\0", "frame")
-    yield Draft("Truncated", "a length that ends too early", frame(ask, len(ask) - 1)[:-1], "cbor")
-    yield Draft("TrailingBytes", "two messages in one frame", frame(ask + fetch), "cbor")
-    yield Draft("Malformed", "a frame that is no CBOR", frame(b"\xff\xff\xff"), "cbor")
-    yield Draft("UnknownType", "a frame with a number", frame(b"\x07"), "schema")
-    yield Draft("UnknownType", "a frame with an empty map", frame(b"\xa0"), "schema")
+    yield VectorDraft("Truncated", "half a frame", frame(ask)[:-5], "frame")
+    yield VectorDraft("Truncated", "half a length", frame(ask) + b"\0\0", "frame")
+    yield VectorDraft(
+        "Truncated", "a length that ends too early", frame(ask, len(ask) - 1)[:-1], "cbor"
+    )
+    yield VectorDraft("TrailingBytes", "two messages in one frame", frame(ask + fetch), "cbor")
+    yield VectorDraft("Malformed", "a frame that is no CBOR", frame(b"\xff\xff\xff"), "cbor")
+    yield VectorDraft("UnknownType", "a frame with a number", frame(b"\x07"), "schema")
+    yield VectorDraft("UnknownType", "a frame with an empty map", frame(b"\xa0"), "schema")
 
 
 def _list_plain(
     struct: type[msgspec.Struct], is_open: bool, fixed: dict[str, Any] | None = None
-) -> Iterator[Draft]:
-    sampler = Sampler(name_rule(struct))
+) -> Iterator[VectorDraft]:
+    sampler = ValueSampler(name_rule(struct))
 
     def make(size: Size) -> dict[str, Any]:
         made = sampler.make(struct, size)
@@ -234,15 +242,15 @@ _HARMLESS = {"UnsortedKeys", "NonShortestInt"}
 """Non-deterministic encodings that hop messages may have."""
 
 
-def _list_spellings(value: Any, is_open: bool) -> Iterator[Draft]:
+def _list_spellings(value: Any, is_open: bool) -> Iterator[VectorDraft]:
     for flag, fault, words in PAYLOAD_FAULTS:
         data = misspell(value, fault)
         if data is None:
             continue
         if is_open and flag in _HARMLESS:
-            yield Draft(flag, f"it has {words}", data, verdict="acceptable")
+            yield VectorDraft(flag, f"it has {words}", data, verdict="acceptable")
         else:
-            yield Draft(flag, f"it has {words}", data, "cbor")
+            yield VectorDraft(flag, f"it has {words}", data, "cbor")
     data = cbor.encode(value)
-    yield Draft("Truncated", "without its last byte", data[:-1], "cbor")
-    yield Draft("TrailingBytes", "a byte after it", data + b"\xf6", "cbor")
+    yield VectorDraft("Truncated", "without its last byte", data[:-1], "cbor")
+    yield VectorDraft("TrailingBytes", "a byte after it", data + b"\xf6", "cbor")

@@ -31,7 +31,7 @@ from devnet.vectors.fixtures.places import (
 )
 from devnet.vectors.fixtures.spelling import misspell
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from identity import cbor, schema
 from identity.certificate import Certificate
 from identity.envelope import Context
@@ -85,13 +85,13 @@ def _draft_certificate(
     comment: str,
     found: Certificate | list[Any],
     layer: Layer | None,
-) -> Draft:
+) -> VectorDraft:
     value = plain_certificate(found) if isinstance(found, Certificate) else found
     data = cbor.encode(value)
-    return Draft(flag, comment, data, layer, value, data)
+    return VectorDraft(flag, comment, data, layer, value, data)
 
 
-def _list_certificates() -> Iterator[Draft]:
+def _list_certificates() -> Iterator[VectorDraft]:
     good = certify(MEMBERS[:QUORUM])
 
     yield _draft_certificate("Valid", "the first three members", good, None)
@@ -141,7 +141,7 @@ def _list_certificates() -> Iterator[Draft]:
     yield from _misform_certificates(good)
 
 
-def _move_certificates(good: Certificate) -> Iterator[Draft]:
+def _move_certificates(good: Certificate) -> Iterator[VectorDraft]:
     """Certificates signed for another network, committee, epoch, type or content."""
     for flag, words, change in (
         ("WrongCommittee", "of another committee", {"committee": OTHER_COMMITTEE}),
@@ -158,7 +158,7 @@ def _move_certificates(good: Certificate) -> Iterator[Draft]:
     yield _draft_certificate("WrongHash", "the signatures of another head", another, "cose")
 
 
-def _misform_certificates(good: Certificate) -> Iterator[Draft]:
+def _misform_certificates(good: Certificate) -> Iterator[VectorDraft]:
     pairs = good.signatures
     value = plain_certificate(good)
     yield _draft_certificate("OtherForm", "four parts", value[:4], "semantics")
@@ -177,7 +177,7 @@ def _misform_certificates(good: Certificate) -> Iterator[Draft]:
     yield from list_spellings(value)
 
 
-def list_spellings(value: Any) -> Iterator[Draft]:
+def list_spellings(value: Any) -> Iterator[VectorDraft]:
     for flag, fault in (
         ("NonShortestInt", "long_int"),
         ("NonShortestInt", "long_length"),
@@ -189,11 +189,11 @@ def list_spellings(value: Any) -> Iterator[Draft]:
     ):
         spelled = misspell(value, fault)
         if spelled is not None:
-            yield Draft(flag, f"spelled with {fault}", spelled, "cbor")
+            yield VectorDraft(flag, f"spelled with {fault}", spelled, "cbor")
     data = cbor.encode(value)
-    yield Draft("Truncated", "without its last byte", data[:-1], "cbor")
-    yield Draft("Truncated", "half of it", data[: len(data) // 2], "cbor")
-    yield Draft("TrailingBytes", "a byte after it", data + b"\0", "cbor")
+    yield VectorDraft("Truncated", "without its last byte", data[:-1], "cbor")
+    yield VectorDraft("Truncated", "half of it", data[: len(data) // 2], "cbor")
+    yield VectorDraft("TrailingBytes", "a byte after it", data + b"\0", "cbor")
 
 
 def peer_entry(position: int = 0, previous: bytes = bytes(32)) -> log.Entry:
@@ -217,15 +217,15 @@ def prove_committee(entry: log.Entry, count: int = QUORUM, **changes: Any) -> by
 
 def _draft_entry(
     flag: str, comment: str, entry: log.Entry, proof: bytes, layer: Layer | None = None
-) -> Draft:
+) -> VectorDraft:
     case = EntryCase(entry, proof)
     data = schema.encode(case)
-    return Draft(
+    return VectorDraft(
         flag, comment, data, layer, msgspec.to_builtins(case, builtin_types=(bytes,)), data
     )
 
 
-def _list_entries() -> Iterator[Draft]:
+def _list_entries() -> Iterator[VectorDraft]:
     first = peer_entry()
     card = Card(capabilities=(), addresses=("/ip4/192.0.2.9/tcp/4710",), price_hint=7, expires_ms=9)
     carded = log.append(CLIENT.public, 0, bytes(32), 1, [encode_item(card)])
@@ -258,7 +258,7 @@ def _list_entries() -> Iterator[Draft]:
     yield from _misprove_entries(first, ours)
 
 
-def _misplace_entries(first: log.Entry) -> Iterator[Draft]:
+def _misplace_entries(first: log.Entry) -> Iterator[VectorDraft]:
     """Yield entries with an impossible link to the previous entry, a bad author, or no proof."""
     linked = log.append(CLIENT.public, 0, digest("x"), 0, [])
     yield _draft_entry(
@@ -273,7 +273,7 @@ def _misplace_entries(first: log.Entry) -> Iterator[Draft]:
     yield _draft_entry("NoSignature", "no proof", first, b"", "cbor")
 
 
-def _misprove_entries(first: log.Entry, ours: log.Entry) -> Iterator[Draft]:
+def _misprove_entries(first: log.Entry, ours: log.Entry) -> Iterator[VectorDraft]:
     """Entries whose proofs have the wrong signers, or were signed for another context."""
     yield _draft_entry(
         "SwappedSigner",

@@ -19,12 +19,12 @@ from devnet.vectors.cases import (
     AwardLine,
     BatchCase,
     BidLine,
-    Case,
     CommitteeName,
     MerkleCase,
     NetworkCase,
     ReputationCase,
     StateCase,
+    VectorCase,
 )
 from devnet.vectors.fixtures.places import (
     CLIENT,
@@ -37,7 +37,7 @@ from devnet.vectors.fixtures.places import (
     digest,
 )
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from identity import schema
 from protocols.genesis import compute_committee_id
 from protocols.messages import compute_batch_digest
@@ -70,14 +70,14 @@ def make_files() -> Iterator[VectorFile]:
 
 
 def draft_case(
-    flags: str | tuple[str, ...], comment: str, case: Case, layer: Layer | None = None
-) -> Draft:
+    flags: str | tuple[str, ...], comment: str, case: VectorCase, layer: Layer | None = None
+) -> VectorDraft:
     data = schema.encode(case)
     value = msgspec.to_builtins(case, builtin_types=(bytes,))
-    return Draft(flags, comment, data, layer, value, data)
+    return VectorDraft(flags, comment, data, layer, value, data)
 
 
-def vary(case: Case, changes: tuple[tuple[str, str, Change], ...]) -> Iterator[Draft]:
+def vary(case: VectorCase, changes: tuple[tuple[str, str, Change], ...]) -> Iterator[VectorDraft]:
     """Yield invalid variants of a valid case. Each changes a field, so that the case's result no
     longer follows from its inputs.
     """
@@ -85,7 +85,7 @@ def vary(case: Case, changes: tuple[tuple[str, str, Change], ...]) -> Iterator[D
         yield draft_case(flag, comment, msgspec.structs.replace(case, **change), "semantics")
 
 
-def _list_networks() -> Iterator[Draft]:
+def _list_networks() -> Iterator[VectorDraft]:
     for comment, genesis in (
         ("four members", GENESIS),
         ("another name", msgspec.structs.replace(GENESIS, name="other")),
@@ -106,7 +106,7 @@ def _list_networks() -> Iterator[Draft]:
     yield draft_case("Truncated", "a genesis without its last byte", cut, "cbor")
 
 
-def _list_names() -> Iterator[Draft]:
+def _list_names() -> Iterator[VectorDraft]:
     for name in ("main", "work", "a"):
         case = CommitteeName(NETWORK, name, compute_committee_id(NETWORK, name))
         yield draft_case("Valid", f"the committee {name}", case)
@@ -121,7 +121,7 @@ def _list_names() -> Iterator[Draft]:
     )
 
 
-def _list_batches() -> Iterator[Draft]:
+def _list_batches() -> Iterator[VectorDraft]:
     def batch(time_ms: int, *operations: bytes) -> BatchCase:
         return BatchCase(time_ms, operations, compute_batch_digest(time_ms, operations))
 
@@ -144,7 +144,7 @@ def _list_batches() -> Iterator[Draft]:
     )
 
 
-def _list_paths() -> Iterator[Draft]:
+def _list_paths() -> Iterator[VectorDraft]:
     def prove(count: int, index: int) -> MerkleCase:
         items = [b"item %d" % number for number in range(count)]
         path = log.compute_path(items, index)
@@ -168,7 +168,7 @@ def _list_paths() -> Iterator[Draft]:
     )
 
 
-def _list_chunks() -> Iterator[Draft]:
+def _list_chunks() -> Iterator[VectorDraft]:
     def prove(size: int, index: int) -> StateCase:
         chunks = cut(bytes(size))
         tree = StateTree(hash_chunks(chunks))
@@ -196,7 +196,7 @@ def _list_chunks() -> Iterator[Draft]:
     )
 
 
-def _list_auctions() -> Iterator[Draft]:
+def _list_auctions() -> Iterator[VectorDraft]:
     def auction(
         is_reverse: bool, prices: list[int], weights: list[int], limit: int, units: int = 1
     ) -> AuctionCase:
@@ -258,7 +258,7 @@ def _list_auctions() -> Iterator[Draft]:
     )
 
 
-def _list_scores() -> Iterator[Draft]:
+def _list_scores() -> Iterator[VectorDraft]:
     founders = [Minted(account=key, founder=True) for key in MEMBER_KEYS[:2]]
 
     def settle(number: int, grade: Any, allowance: int = 5 * PPM) -> Settled:

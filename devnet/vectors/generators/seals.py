@@ -15,10 +15,10 @@ from devnet.vectors.cases import (
     AuctionName,
     AuctionSeal,
     BidSeal,
-    Case,
     ReportSeal,
     ScoreSeal,
-    TaskName,
+    TaskNameCase,
+    VectorCase,
     WorkSeal,
 )
 from devnet.vectors.fixtures.places import (
@@ -31,7 +31,7 @@ from devnet.vectors.fixtures.places import (
     digest,
 )
 from devnet.vectors.form import Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.generators.rules import draft_case, vary
 from identity import schema
 from protocols.auction.commit_reveal import compute_bid_commitment
@@ -69,8 +69,11 @@ def make_files() -> Iterator[VectorFile]:
 
 
 def _list(
-    make: Callable[..., Case], base: dict[str, Any], good: Sequence[Good], wrong: Sequence[Wrong]
-) -> Iterator[Draft]:
+    make: Callable[..., VectorCase],
+    base: dict[str, Any],
+    good: Sequence[Good],
+    wrong: Sequence[Wrong],
+) -> Iterator[VectorDraft]:
     """Yield the valid and invalid vectors of one type of hash, starting from the fields `base`.
 
     Each change in `good` is applied before hashing, and gives a valid vector. Each change in
@@ -84,10 +87,11 @@ def _list(
         yield from vary(cases[0], ((flag, comment, change or {last: digest("x")}),))
 
 
-def _seal(make: Callable[..., Any], fields: dict[str, Any]) -> Case:
+def _seal(make: Callable[..., Any], fields: dict[str, Any]) -> VectorCase:
     """Make a case from `fields`, and fill its last field with their digest."""
-    case = make(**fields, **{make.__struct_fields__[-1]: bytes(32)})  # type: ignore[attr-defined]
-    found: Case = msgspec.structs.replace(case, **{make.__struct_fields__[-1]: case.compute()})  # type: ignore[attr-defined]
+    last = make.__struct_fields__[-1]  # type: ignore[attr-defined]
+    case = make(**fields, **{last: bytes(32)})
+    found: VectorCase = msgspec.structs.replace(case, **{last: case.compute()})
     return found
 
 
@@ -96,7 +100,7 @@ _OTHER_ROUND: Wrong = ("WrongInput", "another round", {"round": 1})
 _OTHER_TASK: Wrong = ("WrongInput", "another task", {"task": digest("other task")})
 
 
-def _bids() -> Iterator[Draft]:
+def _bids() -> Iterator[VectorDraft]:
     base = PLACE | {"task": TASK, "round": 0, "bidder": CLIENT.public, "price": 120, "salt": SALT}
     yield from _list(
         BidSeal,
@@ -118,7 +122,7 @@ def _bids() -> Iterator[Draft]:
     )
 
 
-def _auction_bids() -> Iterator[Draft]:
+def _auction_bids() -> Iterator[VectorDraft]:
     two = (BundleBid(b"\0", 120), BundleBid(b"\0\1", 300))
     bid = compute_bid_commitment(NETWORK, COMMITTEE, TASK, 0, CLIENT.public, 120, SALT)
     base = PLACE | {"auction": TASK, "bidder": CLIENT.public, "bundles": two, "salt": SALT}
@@ -143,7 +147,7 @@ def _auction_bids() -> Iterator[Draft]:
     )
 
 
-def _works() -> Iterator[Draft]:
+def _works() -> Iterator[VectorDraft]:
     bid = compute_bid_commitment(NETWORK, COMMITTEE, TASK, 0, CLIENT.public, 7, SALT)
     base = PLACE | {"task": TASK, "round": 0, "party": CLIENT.public}
     base |= {"output": OUTPUT, "output_bytes": 7, "salt": SALT}
@@ -169,7 +173,7 @@ def _works() -> Iterator[Draft]:
     )
 
 
-def _scores() -> Iterator[Draft]:
+def _scores() -> Iterator[VectorDraft]:
     base = PLACE | {"task": TASK, "round": 0, "judge": CLIENT.public, "score": 85, "salt": SALT}
     yield from _list(
         ScoreSeal,
@@ -190,7 +194,7 @@ def _scores() -> Iterator[Draft]:
     )
 
 
-def _reports() -> Iterator[Draft]:
+def _reports() -> Iterator[VectorDraft]:
     base = PLACE | {"variable": TASK, "round": 1, "member": CLIENT.public}
     base |= {"objective_ppm": 900_000, "salt": SALT}
     yield from _list(
@@ -212,10 +216,10 @@ def _reports() -> Iterator[Draft]:
     )
 
 
-def _tasks() -> Iterator[Draft]:
+def _tasks() -> Iterator[VectorDraft]:
     base = PLACE | {"requester": CLIENT.public, "nonce": 7, "index": 0}
     yield from _list(
-        TaskName,
+        TaskNameCase,
         base,
         (
             ("Valid", "the first of an operation", {}),
@@ -230,7 +234,7 @@ def _tasks() -> Iterator[Draft]:
     )
 
 
-def _auctions() -> Iterator[Draft]:
+def _auctions() -> Iterator[VectorDraft]:
     base = PLACE | {"opener": CLIENT.public, "nonce": 7}
     yield from _list(
         AuctionName,

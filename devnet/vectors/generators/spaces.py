@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from devnet.vectors.fixtures.faults import list_faults
 from devnet.vectors.fixtures.places import CLIENT, MEMBER_KEYS, NETWORK, digest
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file, plain
+from devnet.vectors.generators.draft import VectorDraft, make_file, plain
 from identity import cbor, schema
 from protocols.memory import notes, roster
 from protocols.memory.entries import compute_log_id
@@ -31,20 +31,20 @@ def _read(value: msgspec.Struct) -> Any:
     return cbor.decode(schema.encode(value), size_max=roster.ROSTER_BYTES_MAX)
 
 
-def _draft(flag: str, comment: str, value: msgspec.Struct) -> Draft:
+def _draft(flag: str, comment: str, value: msgspec.Struct) -> VectorDraft:
     layer: Layer | None = None if flag == "Valid" else "schema"
     return plain(flag, comment, _read(value), layer)
 
 
-def _list_faults(valid: msgspec.Struct) -> Iterator[Draft]:
+def _list_faults(valid: msgspec.Struct) -> Iterator[VectorDraft]:
     for fault in list_faults(type(valid), _read(valid), is_open=False):
         yield plain(fault.flag, fault.comment, fault.value, "schema")
     data = schema.encode(valid)
-    yield Draft("Truncated", "without its last byte", data[:-1], "cbor")
-    yield Draft("TrailingBytes", "a byte after it", data + b"\xf6", "cbor")
+    yield VectorDraft("Truncated", "without its last byte", data[:-1], "cbor")
+    yield VectorDraft("TrailingBytes", "a byte after it", data + b"\xf6", "cbor")
 
 
-def _list_rosters() -> Iterator[Draft]:
+def _list_rosters() -> Iterator[VectorDraft]:
     space = roster.compute_space_id(NETWORK, CLIENT.public, "lab")
     keeper = roster.RosterMember(CLIENT.public, "editor")
     writer = MEMBER_KEYS[0]
@@ -61,7 +61,7 @@ def _list_rosters() -> Iterator[Draft]:
     yield from _list_faults(third)
 
 
-def _list_bodies() -> Iterator[Draft]:
+def _list_bodies() -> Iterator[VectorDraft]:
     note = notes.Note(digest("salt")[:16], 1_767_225_600_000, "The pump fails above 40 °C")
     whole = replace(note, key="pump", tags=("hall",), links=(notes.Link("in", "hall-2"),))
     yield _draft("Valid", "a text alone", note)

@@ -7,7 +7,7 @@ from typing import Any
 from crdt.heads import HEAD_BYTES_MAX
 from devnet.vectors.fixtures import curve
 from devnet.vectors.fixtures.faults import list_faults
-from devnet.vectors.fixtures.kinds import Kind, list_kinds
+from devnet.vectors.fixtures.kinds import StatementKind, list_kinds
 from devnet.vectors.fixtures.places import (
     MEMBERS,
     NETWORK,
@@ -20,7 +20,7 @@ from devnet.vectors.fixtures.places import (
 )
 from devnet.vectors.fixtures.spelling import misspell
 from devnet.vectors.form import CELL_TESTS_MAX, Layer, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from identity import cbor
 from protocols.ledger.operations.operation import Transfer
 from protocols.messages import (
@@ -42,7 +42,7 @@ def make_files() -> Iterator[VectorFile]:
         yield make_file(kind.name, kind.check, kind.about, setting, drafts, cell_max)
 
 
-def _list_drafts(kind: Kind) -> Iterator[Draft]:
+def _list_drafts(kind: StatementKind) -> Iterator[VectorDraft]:
     yield from _list_valid(kind)
     yield from _list_places(kind)
     yield from _list_keys(kind)
@@ -51,11 +51,13 @@ def _list_drafts(kind: Kind) -> Iterator[Draft]:
     yield from _list_schema(kind)
 
 
-def _draft(flags: str | tuple[str, ...], comment: str, seal: Seal, layer: Any, value: Any) -> Draft:
-    return Draft(flags, comment, seal.encode(), layer, value, seal.payload, seal)
+def _draft(
+    flags: str | tuple[str, ...], comment: str, seal: Seal, layer: Any, value: Any
+) -> VectorDraft:
+    return VectorDraft(flags, comment, seal.encode(), layer, value, seal.payload, seal)
 
 
-def _list_valid(kind: Kind) -> Iterator[Draft]:
+def _list_valid(kind: StatementKind) -> Iterator[VectorDraft]:
     for seed in range(3):
         value = kind.sample("usual", seed)
         yield _draft(
@@ -67,7 +69,7 @@ def _list_valid(kind: Kind) -> Iterator[Draft]:
         yield _draft("EdgeOfBounds", comment, kind.seal(cbor.encode(value)), None, value)
 
 
-def _list_places(kind: Kind) -> Iterator[Draft]:
+def _list_places(kind: StatementKind) -> Iterator[VectorDraft]:
     """Statements signed for another context (domain, network, committee, epoch or type). The
     envelope names either that context or the right one."""
     value = kind.sample("usual", 3)
@@ -108,19 +110,19 @@ def _list_places(kind: Kind) -> Iterator[Draft]:
         )
 
 
-def _list_keys(kind: Kind) -> Iterator[Draft]:
+def _list_keys(kind: StatementKind) -> Iterator[VectorDraft]:
     value = kind.sample("usual", 4)
     payload = cbor.encode(value)
     seal = kind.seal(payload)
     other = MEMBERS[2] if kind.members else make_key("second client")
     theirs = replace(seal, key=other)
-    yield Draft(
+    yield VectorDraft(
         "SwappedSigner",
         "another's signature under this key",
         replace(seal, signature=theirs.sign()).encode(),
         "cose",
     )
-    yield Draft(
+    yield VectorDraft(
         "SwappedSigner",
         "this signature under another's key",
         replace(theirs, signature=seal.sign()).encode(),
@@ -133,21 +135,23 @@ def _list_keys(kind: Kind) -> Iterator[Draft]:
         yield _draft("NotAMember", "a stranger's good signature", stranger, stranger_layer, value)
     more = curve.add_order(seal.sign())
     if more is not None:
-        yield Draft("MalleableSignature", "S + L", replace(seal, signature=more).encode(), "cose")
+        yield VectorDraft(
+            "MalleableSignature", "S + L", replace(seal, signature=more).encode(), "cose"
+        )
     message = cbor.encode(seal.get_structure())
     bare = curve.sign_without_nonce(seal.key.seed, seal.key.public, message)
     made = replace(seal, signature=bare)
-    yield Draft("SmallOrderR", "R is the neutral element", made.encode(), "cose", seal=made)
+    yield VectorDraft("SmallOrderR", "R is the neutral element", made.encode(), "cose", seal=made)
     mixed = curve.sign_mixed(seal.key.seed, seal.key.public, message, curve.SMALL_ORDER[-1])
     made = replace(seal, signature=mixed)
-    yield Draft("MixedOrderR", "R and a point of order 8", made.encode(), "cose", seal=made)
+    yield VectorDraft("MixedOrderR", "R and a point of order 8", made.encode(), "cose", seal=made)
     for words, signature in (
         ("a signature of zeros", bytes(64)),
         ("an empty signature", b""),
         ("a signature of 63 bytes", seal.sign()[:63]),
         ("a signature of 65 bytes", seal.sign() + b"\0"),
     ):
-        yield Draft("NoSignature", words, replace(seal, signature=signature).encode(), "cose")
+        yield VectorDraft("NoSignature", words, replace(seal, signature=signature).encode(), "cose")
     if not kind.members:
         yield from _list_small(kind, seal)
     data = seal.encode()
@@ -158,10 +162,10 @@ def _list_keys(kind: Kind) -> Iterator[Draft]:
     )
     for words, at, layer in places:
         changed = data[:at] + bytes([data[at] ^ 4]) + data[at + 1 :]
-        yield Draft("ChangedByte", words, changed, layer)
+        yield VectorDraft("ChangedByte", words, changed, layer)
 
 
-def _list_small(kind: Kind, seal: Seal) -> Iterator[Draft]:
+def _list_small(kind: StatementKind, seal: Seal) -> Iterator[VectorDraft]:
     """Yield statements with forged signatures for keys of small order. Any account may sign this
     kind of statement, so only the check of the key itself can reject them.
     """
@@ -171,10 +175,10 @@ def _list_small(kind: Kind, seal: Seal) -> Iterator[Draft]:
         message = cbor.encode(forged.get_structure())
         for signature in list(curve.forge(point, message))[:1]:
             made = replace(forged, signature=signature)
-            yield Draft("SmallOrderKey", f"forged under {point.hex()}", made.encode(), "cose")
+            yield VectorDraft("SmallOrderKey", f"forged under {point.hex()}", made.encode(), "cose")
 
 
-def _list_forms(kind: Kind) -> Iterator[Draft]:
+def _list_forms(kind: StatementKind) -> Iterator[VectorDraft]:
     """Yield correctly signed statements whose COSE headers or arrays are malformed."""
     value = kind.sample("usual", 5)
     seal = kind.seal(cbor.encode(value))
@@ -198,17 +202,17 @@ def _list_forms(kind: Kind) -> Iterator[Draft]:
         ("OtherForm", "five parts", [protected, {}, payload, signature, b""]),
         ("OtherForm", "headers as an array", [protected, [], payload, signature]),
     ):
-        yield Draft(flag, words, seal.wrap(cbor.encode(cose)), "cose")
+        yield VectorDraft(flag, words, seal.wrap(cbor.encode(cose)), "cose")
     context = [kind.tag, kind.committee, kind.epoch]
     cose_bytes = cbor.encode(seal.get_cose())
     for words, outer in (
         ("an envelope of three parts", context),
         ("an epoch below 0", [kind.tag, kind.committee, -1, cose_bytes]),
     ):
-        yield Draft("OtherForm", words, cbor.encode(outer), "cbor")
+        yield VectorDraft("OtherForm", words, cbor.encode(outer), "cbor")
 
 
-def _list_spellings(kind: Kind) -> Iterator[Draft]:
+def _list_spellings(kind: StatementKind) -> Iterator[VectorDraft]:
     """Yield statements with CBOR faults in the envelope, or in a correctly signed payload."""
     value = kind.sample("usual", 6)
     seal = kind.seal(cbor.encode(value))
@@ -220,12 +224,14 @@ def _list_spellings(kind: Kind) -> Iterator[Draft]:
         ("without its last byte", len(data) - 1),
         ("without its signature", len(data) - 66),
     ):
-        yield Draft("Truncated", words, data[:size], "cbor")
-    yield Draft("TrailingBytes", "a byte after the envelope", data + b"\0", "cbor")
+        yield VectorDraft("Truncated", words, data[:size], "cbor")
+    yield VectorDraft("TrailingBytes", "a byte after the envelope", data + b"\0", "cbor")
     cose = cbor.encode(seal.get_cose())
-    yield Draft("TrailingBytes", "a byte after the COSE_Sign1", seal.wrap(cose + b"\xf6"), "cbor")
-    yield Draft("Tag", "the COSE_Sign1 with its tag, 18", seal.wrap(b"\xd2" + cose), "cbor")
-    yield Draft("Tag", "the envelope under tag 55799", b"\xd9\xd9\xf7" + data, "cbor")
+    yield VectorDraft(
+        "TrailingBytes", "a byte after the COSE_Sign1", seal.wrap(cose + b"\xf6"), "cbor"
+    )
+    yield VectorDraft("Tag", "the COSE_Sign1 with its tag, 18", seal.wrap(b"\xd2" + cose), "cbor")
+    yield VectorDraft("Tag", "the envelope under tag 55799", b"\xd9\xd9\xf7" + data, "cbor")
     outer = [kind.tag, kind.committee, kind.epoch, cose]
     inner = seal.get_cose()
     for flag, fault in (
@@ -235,9 +241,11 @@ def _list_spellings(kind: Kind) -> Iterator[Draft]:
         ("IndefiniteLength", "indefinite_bytes"),
     ):
         if fault != "long_length":
-            yield Draft(flag, f"{fault} in the envelope", misspell(outer, fault) or b"", "cbor")
+            yield VectorDraft(
+                flag, f"{fault} in the envelope", misspell(outer, fault) or b"", "cbor"
+            )
         if fault != "long_int" and (spelled := misspell(inner, fault)):
-            yield Draft(flag, f"{fault} in the COSE_Sign1", seal.wrap(spelled), "cbor")
+            yield VectorDraft(flag, f"{fault} in the COSE_Sign1", seal.wrap(spelled), "cbor")
     yield from _list_payloads(kind, value)
 
 
@@ -257,21 +265,23 @@ PAYLOAD_FAULTS = (
 )
 
 
-def _list_payloads(kind: Kind, value: Any) -> Iterator[Draft]:
+def _list_payloads(kind: StatementKind, value: Any) -> Iterator[VectorDraft]:
     for flag, fault, words in PAYLOAD_FAULTS:
         spelled = misspell(value, fault)
         if spelled is not None:
             made = kind.seal(spelled)
             comment = f"signed well, but the payload has {words}"
-            yield Draft(flag, comment, made.encode(), "cbor", None, spelled, made)
+            yield VectorDraft(flag, comment, made.encode(), "cbor", None, spelled, made)
     made = kind.seal(cbor.encode(value) + b"\0")
     comment = "signed well, but a byte follows the payload"
-    yield Draft("TrailingBytes", comment, made.encode(), "cbor", None, made.payload, made)
+    yield VectorDraft("TrailingBytes", comment, made.encode(), "cbor", None, made.payload, made)
     made = kind.seal(b"")
-    yield Draft("Truncated", "signed well, but no payload", made.encode(), "cbor", None, b"", made)
+    yield VectorDraft(
+        "Truncated", "signed well, but no payload", made.encode(), "cbor", None, b"", made
+    )
 
 
-def _list_schema(kind: Kind) -> Iterator[Draft]:
+def _list_schema(kind: StatementKind) -> Iterator[VectorDraft]:
     value = kind.sample("usual", 7)
     if kind.body is not None:
         body = {**value["body"], "type": "no_such_operation"}
@@ -284,4 +294,4 @@ def _list_schema(kind: Kind) -> Iterator[Draft]:
     limit = HEAD_BYTES_MAX if kind.check == "peer_head" else kind.size_max
     if limit <= 1_024:
         long = kind.seal(bytes(limit + 1))
-        yield Draft("TooLong", f"longer than {limit} bytes", long.encode(), "cbor")
+        yield VectorDraft("TooLong", f"longer than {limit} bytes", long.encode(), "cbor")

@@ -12,7 +12,7 @@ from crdt import log
 from devnet.vectors.cases import StepCase
 from devnet.vectors.fixtures.places import digest
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.scenarios.sales import SALE_STORIES
 from devnet.vectors.scenarios.stories import STORIES
 from devnet.vectors.scenarios.village import list_tags
@@ -45,7 +45,7 @@ def make_files() -> Iterator[VectorFile]:
         yield make_file(kind, "step", about, Setting(), _list_drafts(chosen, tag))
 
 
-def _list_drafts(cases: Sequence[StepCase], tag: str) -> Iterator[Draft]:
+def _list_drafts(cases: Sequence[StepCase], tag: str) -> Iterator[VectorDraft]:
     for case in cases:
         yield _draft("Valid", f"with {tag}", case)
     case = cases[0]
@@ -79,7 +79,7 @@ def _list_drafts(cases: Sequence[StepCase], tag: str) -> Iterator[Draft]:
     )
 
 
-def _drop_inventories(cases: Sequence[StepCase]) -> Iterator[Draft]:
+def _drop_inventories(cases: Sequence[StepCase]) -> Iterator[VectorDraft]:
     """Yield invalid vectors in which a phase closes with too few inventories.
 
     An inventory is a member's list of the accounts whose operations still wait to be ordered. After
@@ -104,9 +104,9 @@ def _is_inventory(data: bytes) -> bool:
     return isinstance(decode_operation(statement.payload).body, Inventory)
 
 
-def _draft(flag: str, comment: str, case: StepCase, layer: Layer | None = None) -> Draft:
+def _draft(flag: str, comment: str, case: StepCase, layer: Layer | None = None) -> VectorDraft:
     """Make a vector without the readable copy of its content, which long states make too large."""
-    return Draft(flag, comment, schema.encode(case), layer)
+    return VectorDraft(flag, comment, schema.encode(case), layer)
 
 
 def _change(
@@ -115,5 +115,5 @@ def _change(
     case: StepCase,
     change: Mapping[str, object],
     layer: Layer = "semantics",
-) -> Draft:
+) -> VectorDraft:
     return _draft(flag, comment, msgspec.structs.replace(case, **change), layer)

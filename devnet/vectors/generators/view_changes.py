@@ -26,7 +26,7 @@ from devnet.vectors.fixtures.places import (
     digest,
 )
 from devnet.vectors.form import Layer, Setting, VectorFile
-from devnet.vectors.generators.draft import Draft, make_file
+from devnet.vectors.generators.draft import VectorDraft, make_file
 from devnet.vectors.generators.proofs import KNOWN, QUORUM, certify
 from devnet.vectors.traces.consensus_traces import GENESIS, PLACE
 from identity import schema
@@ -114,18 +114,18 @@ def _checkpoint(position: int) -> bytes:
 
 def _draft(
     flag: str, comment: str, message: ViewChange, layer: Layer | None = None, **changes: Any
-) -> Draft:
+) -> VectorDraft:
     seal = _sign(changes.pop("key", MEMBERS[2]), VIEW_CHANGE_KIND, message, None)
     seal = replace(seal, **changes)
     value = msgspec.to_builtins(message, builtin_types=(bytes,))
-    return Draft(flag, comment, seal.encode(), layer, value, seal.payload, seal)
+    return VectorDraft(flag, comment, seal.encode(), layer, value, seal.payload, seal)
 
 
 def _change(*prepared: PreparedProof, base: int = START, proof: bytes = b"") -> ViewChange:
     return ViewChange(5, base, proof, prepared)
 
 
-def _list_view_changes() -> Iterator[Draft]:
+def _list_view_changes() -> Iterator[VectorDraft]:
     good = _change(_prove(3, 42), base=41, proof=_head(41))
     yield _draft("Valid", "nothing since the epoch began", _change())
     yield _draft("Valid", "a certified head, and one batch prepared since", good)
@@ -146,7 +146,7 @@ def _list_view_changes() -> Iterator[Draft]:
     yield from _list_orders()
 
 
-def _list_bases() -> Iterator[Draft]:
+def _list_bases() -> Iterator[VectorDraft]:
     for flag, comment, proof, layer in (
         ("MissingProof", "a base without a certificate", b"", "cbor"),
         ("MissingProof", "the certificate of another position", _head(42), "schema"),
@@ -174,7 +174,7 @@ def _list_bases() -> Iterator[Draft]:
     yield _draft("WrongPosition", "a base before the epoch", early, "schema")
 
 
-def _list_prepared() -> Iterator[Draft]:
+def _list_prepared() -> Iterator[VectorDraft]:
     """VIEW-CHANGEs with one invalid prepared certificate."""
     two = MEMBERS[1:QUORUM]
     for flag, comment, changes, layer in (
@@ -209,7 +209,7 @@ def _list_prepared() -> Iterator[Draft]:
         yield _draft(flag, comment, message, layer)  # type: ignore[arg-type]
 
 
-def _list_orders() -> Iterator[Draft]:
+def _list_orders() -> Iterator[VectorDraft]:
     """VIEW-CHANGEs with valid certificates of the wrong position or view, or in the wrong order."""
     for flag, comment, prepared in (
         ("WrongPosition", "prepared at the base", (_prove(4, START),)),
@@ -253,9 +253,11 @@ def _here(view: int, position: int, **changes: Any) -> PreparedProof:
     return _prove(view, position, PLACE, **changes)
 
 
-def _draft_case(flag: str, comment: str, case: NewViewCase, layer: Layer | None = None) -> Draft:
+def _draft_case(
+    flag: str, comment: str, case: NewViewCase, layer: Layer | None = None
+) -> VectorDraft:
     """Make a vector without a readable copy of its content, which is only signed byte strings."""
-    return Draft(flag, comment, schema.encode(case), layer)
+    return VectorDraft(flag, comment, schema.encode(case), layer)
 
 
 NOTHING = tuple(_leave(index) for index in (1, 2, 3))
@@ -280,7 +282,7 @@ BASED = (_leave(1, base=2, proof=_prove_base()), *PREPARED[1:])
 FOLLOWING = (Assigned(1, BATCH), Assigned(2, NULL_DIGEST), Assigned(3, BATCH))
 
 
-def _list_new_views() -> Iterator[Draft]:
+def _list_new_views() -> Iterator[VectorDraft]:
     for comment, changes, proposals, view in (
         ("nothing was prepared", NOTHING, (), 1),
         ("what was prepared, and a null batch between", PREPARED, FOLLOWING, 1),
@@ -299,7 +301,7 @@ def _list_new_views() -> Iterator[Draft]:
     yield from _list_signers()
 
 
-def _list_outcomes() -> Iterator[Draft]:
+def _list_outcomes() -> Iterator[VectorDraft]:
     """NEW-VIEWs whose proposals do not follow from the VIEW-CHANGEs."""
     other = Assigned(1, OTHER_BATCH)
     for flag, comment, changes, proposals, view in (
@@ -323,7 +325,7 @@ def _list_outcomes() -> Iterator[Draft]:
         yield _draft_case(flag, comment, case, "schema")
 
 
-def _list_supports() -> Iterator[Draft]:
+def _list_supports() -> Iterator[VectorDraft]:
     """NEW-VIEWs that rest on too few VIEW-CHANGEs, or on invalid ones."""
     few = NOTHING[:2]
     yield _draft_case("TooFewSigners", "two VIEW-CHANGEs", _case(few, _begin(few)), "schema")
@@ -375,7 +377,7 @@ def _list_supports() -> Iterator[Draft]:
         yield _draft_case(flag, comment, _case(changes, _begin(changes)), layer)  # type: ignore[arg-type]
 
 
-def _list_signers() -> Iterator[Draft]:
+def _list_signers() -> Iterator[VectorDraft]:
     """NEW-VIEWs signed by the wrong key, or for another context."""
     for flag, comment, wrong, layer in (
         ("SwappedSigner", "a NEW-VIEW of a backup", {"key": MEMBERS[2]}, "schema"),

@@ -1,4 +1,4 @@
 """Scenarios (stories) of ledger operations, whose batches become test vectors and traces.
 
-Each scenario runs in a `Village` (`village.py`), a small committee with real keys and rules.
+Each scenario runs in a `VectorVillage` (`village.py`), a small committee with real keys and rules.
 """

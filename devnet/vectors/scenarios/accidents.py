@@ -1,7 +1,7 @@
 """Scenarios (stories) for the test vectors on accidents, from version 8 of the rules on.
 
-Each plays operations in a `Village` (a small committee), and its docstring is published as the
-description of a test trace.
+Each plays operations in a `VectorVillage` (a small committee), and its docstring is published as
+the description of a test trace.
 """
 
 from collections.abc import Callable
@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from crdt.facts import OfferedQuote
 from crdt.facts.tasks import Meter
 from devnet.vectors.scenarios.stories import RIGHT
-from devnet.vectors.scenarios.village import CAPABILITY, OFFERED, SECOND_PRICE, Village
+from devnet.vectors.scenarios.village import CAPABILITY, OFFERED, SECOND_PRICE, VectorVillage
 from protocols.ledger.operations.members import ReportClock
 from protocols.ledger.operations.operation import Bond, CommitWork, Offer, Unbond, WorkCommitment
 from protocols.ledger.operations.tabs import FundTab
@@ -19,14 +19,14 @@ from protocols.ledger.operations.tabs import FundTab
 _YEAR_MS = 365 * 86_400_000
 
 
-def _begin() -> Village:
-    village = Village(semantics=8)
+def _begin() -> VectorVillage:
+    village = VectorVillage(semantics=8)
     village.offer()
     village.act(("alice", FundTab(village.keys["m1"].public, 100)), ("m2", Unbond(1_000)))
     return village
 
 
-def outage() -> Village:
+def outage() -> VectorVillage:
     """Version 8: nothing is ordered for 25 s during an auction, and for an hour during the run. The
     task, a tab and a withdrawal are postponed, and the task settles."""
     village = _begin()
@@ -39,7 +39,7 @@ def outage() -> Village:
     return village
 
 
-def late_seller() -> Village:
+def late_seller() -> VectorVillage:
     """Version 8: a seller misses its heartbeat, and loses the task but no credit. It answers too
     late three times, and only the third answer costs a fee."""
     village = _begin()
@@ -56,9 +56,9 @@ def late_seller() -> Village:
     return village
 
 
-def empty_samples() -> Village:
+def empty_samples() -> VectorVillage:
     """Version 8: the checker of a pack of two draws an empty sample, and is paid nothing."""
-    village = Village(semantics=8)
+    village = VectorVillage(semantics=8)
     timed = replace(OFFERED, packs=True, second_price=SECOND_PRICE)
     offer = Offer((timed,), quotes=(OfferedQuote(CAPABILITY, 100, 0, 0, 0, 0),))
     village.act(*((name, offer) for name in village.members))
@@ -72,7 +72,7 @@ def empty_samples() -> Village:
     return village
 
 
-def wrong_year() -> Village:
+def wrong_year() -> VectorVillage:
     """Version 8: the clocks were ten years ahead for one batch. A stranger and a clock without a
     battery are refused. Three members set the time back, although one of them lies."""
     village = _begin()
@@ -85,7 +85,7 @@ def wrong_year() -> Village:
     return village
 
 
-ACCIDENT_STORIES: dict[str, Callable[[], Village]] = {
+ACCIDENT_STORIES: dict[str, Callable[[], VectorVillage]] = {
     "outage": outage,
     "late-seller": late_seller,
     "empty-samples": empty_samples,

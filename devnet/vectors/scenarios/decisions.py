@@ -1,7 +1,7 @@
 """Scenarios (stories) for the test vectors: polls, parameter changes by vote, and allowances.
 
-Each plays operations in a `Village` (a small committee), and its docstring is published as the
-description of a test trace. An allowance is a recurring payment.
+Each plays operations in a `VectorVillage` (a small committee), and its docstring is published as
+the description of a test trace. An allowance is a recurring payment.
 
 "Version 6" means that version of the ledger's rules. A ballot is a signed vote, which any account
 may carry (submit) to the committee. In a poll by bond, votes are weighted by the voters' bonds.
@@ -15,7 +15,7 @@ from crdt.facts.amendments import AllowanceTerms, Amendment, NewValue
 from crdt.facts.polls import PollTerms
 from devnet.vectors.scenarios.stories import RIGHT
 from devnet.vectors.scenarios.successors import successor
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from protocols.ledger.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.ledger.operations.polls import (
     CarryBallots,
@@ -29,10 +29,10 @@ from protocols.ledger.polls.model import sign_ballot
 _DAY_MS = 86_400_000
 
 
-def polls() -> Village:
+def polls() -> VectorVillage:
     """Version 6: four voters are named in two operations. One ballot is carried twice, one is
     altered, and one voter follows its delegate. A poll by bond ends once all have voted."""
-    village = Village(semantics=6)
+    village = VectorVillage(semantics=6)
     books = village.chain.state.books
     names = ("alice", "bob", "m1", "m2")
     keys = tuple(sorted(village.keys[name].public for name in names))
@@ -56,10 +56,10 @@ def polls() -> Village:
     return village
 
 
-def withdrawn_poll() -> Village:
+def withdrawn_poll() -> VectorVillage:
     """Version 7: only its opener withdraws a poll, and gets the deposit back. A second poll has a
     ballot, and runs on."""
-    village = Village(semantics=7)
+    village = VectorVillage(semantics=7)
     books = village.chain.state.books
     terms = PollTerms("Raise the fee?", ("yes", "no"), 0, 0, 0)
     village.act(("alice", OpenPoll(terms, _DAY_MS, ())))
@@ -72,10 +72,10 @@ def withdrawn_poll() -> Village:
     return village
 
 
-def amendments() -> Village:
+def amendments() -> VectorVillage:
     """Version 6: three members raise the bonus and the fees while a task is open, which keeps its
     rates. They also grant an allowance, for which the treasury saves. A fine cannot be changed."""
-    village = Village(semantics=6)
+    village = VectorVillage(semantics=6)
     village.offer()
     village.open_task()
     values = {"bonus_ppm": 200_000, "operation_fee": 20, "verifier_fee_ppm": 500_000}
@@ -89,10 +89,10 @@ def amendments() -> Village:
     return village
 
 
-def allowances() -> Village:
+def allowances() -> VectorVillage:
     """Version 6: each day an account passes on a fifth of its credits above a threshold. Days
     without a batch are not made up. Then it ends that."""
-    village = Village(semantics=6)
+    village = VectorVillage(semantics=6)
     terms = AllowanceTerms(village.keys["bob"].public, 1_800, _DAY_MS, 90_000, 200_000)
     village.act(("alice", SetAllowance(terms)))
     village.act(wait_ms=3 * _DAY_MS)
@@ -101,7 +101,7 @@ def allowances() -> Village:
     return village
 
 
-DECISION_STORIES: dict[str, Callable[[], Village]] = {
+DECISION_STORIES: dict[str, Callable[[], VectorVillage]] = {
     "polls": polls,
     "amendments": amendments,
     "allowances": allowances,

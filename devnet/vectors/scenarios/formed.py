@@ -1,9 +1,9 @@
-"""A fixture for test vectors: a small committee (`Village`) that has formed a second one."""
+"""A fixture for test vectors: a small committee (`VectorVillage`) that has formed a second one."""
 
 from functools import partial
 
 from crdt.facts import CommitteeFormed, Exported
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from protocols.ledger.chain import Chain
 from protocols.ledger.members.committees import derive_founding
 from protocols.ledger.operations.operation import ConsentCommittee, Export, FormCommittee
@@ -19,7 +19,7 @@ class Formation:
     """
 
     def __init__(self) -> None:
-        parent = self.parent = Village()
+        parent = self.parent = VectorVillage()
         parent.act(("alice", FormCommittee("work", parent.committee.members, 5_000, 100, _HOUR_MS)))
         (proposal,) = parent.chain.state.books.proposals
         facts = parent.act(*((name, ConsentCommittee(proposal)) for name in parent.members))
@@ -28,7 +28,7 @@ class Formation:
         position = parent.chain.get_position()
         parameters = parent.genesis.parameters
         genesis, committee = derive_founding(parent.committee, position, formed, parameters)
-        self.child = Village()
+        self.child = VectorVillage()
         self.child.committee = committee
         self.child.time_ms = parent.time_ms
         self.child.chain = Chain(genesis, committee, partial(check_receipt, committee))

@@ -2,8 +2,8 @@
 
 They cover direct calls, fees for keys, withheld files, small prices and payment by time.
 
-Each plays operations in a `Village` (a small committee), and its docstring is published as the
-description of a test trace. There, the requester is the buyer, the executor the seller and a
+Each plays operations in a `VectorVillage` (a small committee), and its docstring is published as
+the description of a test trace. There, the requester is the buyer, the executor the seller and a
 verifier a checker. A tab is a payment channel for calls, and a pack is a task with many inputs.
 
 "Version 6" means that version of the ledger's rules. The seller of a tab claims its pay by showing
@@ -20,9 +20,15 @@ from msgspec.structs import replace
 from crdt.facts import OfferedQuote
 from crdt.facts.tasks import Meter
 from devnet.vectors.scenarios.stories import RIGHT, WRONG
-from devnet.vectors.scenarios.village import CAPABILITY, OFFERED, SECOND_PRICE, SERVICE, Village
+from devnet.vectors.scenarios.village import (
+    CAPABILITY,
+    OFFERED,
+    SECOND_PRICE,
+    SERVICE,
+    VectorVillage,
+)
 from identity.sealing import BOX_BYTES
-from protocols.calls.tabs import PURPOSE, Terms, read_cover
+from protocols.calls.tabs import PURPOSE, TabTerms, read_cover
 from protocols.ledger.operations.cells import Prepay
 from protocols.ledger.operations.operation import CommitWork, Offer, Transfer, WorkCommitment
 from protocols.ledger.operations.tabs import ClaimTab, CloseTab, FundTab
@@ -33,16 +39,16 @@ from protocols.tasks.keys import list_wanted_keys
 _DAY_MS = 86_400_000
 
 
-def tabs() -> Village:
+def tabs() -> VectorVillage:
     """Version 6: a prepaid tab goes on in escrow. Its seller claims, repeats the claim, closes too
     early, and closes after the term. Another seller shows that total, and never closes."""
-    village = Village(semantics=6)
+    village = VectorVillage(semantics=6)
     alice, m1, m2 = (village.keys[name].public for name in ("alice", "m1", "m2"))
     village.act(("alice", Prepay(m1, PURPOSE, 20)))
     village.act(("alice", FundTab(m1, 100)))
     village.act(("alice", FundTab(m2, 50)))
     number = read_cover(village.chain.state.books, alice, m1).tab
-    terms = Terms(village.committee.network, village.committee.id, alice, m1, number)
+    terms = TabTerms(village.committee.network, village.committee.id, alice, m1, number)
     first, last = (terms.sign(village.keys["alice"], n, n * 30_400_000) for n in (1, 2))
     village.act(("m1", ClaimTab(alice, first)), ("m2", ClaimTab(alice, first)))
     village.act(("m1", ClaimTab(alice, first)))
@@ -54,9 +60,9 @@ def tabs() -> Village:
     return village
 
 
-def key_fees() -> Village:
+def key_fees() -> VectorVillage:
     """Version 6: a requester gives away its free credits, and still gives its keys."""
-    village = Village(semantics=6)
+    village = VectorVillage(semantics=6)
     state = village.chain.state
     alice = village.keys["alice"].public
     village.offer()
@@ -70,10 +76,10 @@ def key_fees() -> Village:
     return village
 
 
-def withheld_files() -> Village:
+def withheld_files() -> VectorVillage:
     """Version 6: an executor has receipts for its output alone, which are refused. The requester
     cannot end the round for it. It gives up, unpaid and unfined, and another delivers."""
-    village = Village(semantics=6)
+    village = VectorVillage(semantics=6)
     says = dict.fromkeys(village.members, RIGHT)
     village.offer()
     village.open_task(capability=SERVICE)
@@ -88,10 +94,10 @@ def withheld_files() -> Village:
     return village
 
 
-def small_prices() -> Village:
+def small_prices() -> VectorVillage:
     """Version 6: 96 items of 10 ms cost 3 credits at 2.5 a second. A flat seller is not
     invited. In a second pack the executor lies, and is fined."""
-    village = Village(semantics=6)
+    village = VectorVillage(semantics=6)
     flat = replace(OFFERED, packs=True)
     quotes = (OfferedQuote(CAPABILITY, 100, 0, 0, 0, 0),)
     timed = Offer((replace(flat, second_price=SECOND_PRICE),), quotes=quotes)
@@ -106,11 +112,11 @@ def small_prices() -> Village:
     return village
 
 
-def time_used() -> Village:
+def time_used() -> VectorVillage:
     """Version 7: tasks state a second, at 2.5 credits. The first takes 3 s. The second's executor
     claims a minute after 7 s, so all others check, and it is paid for 5 s. Two packs pay their
     verifiers for a sample, and for all items within a tolerance."""
-    village = Village(semantics=7)
+    village = VectorVillage(semantics=7)
     timed = replace(OFFERED, packs=True, second_price=SECOND_PRICE)
     offer = Offer((timed,), quotes=(OfferedQuote(CAPABILITY, 100, 0, 0, 0, 0),))
     village.act(*((name, offer) for name in village.members))
@@ -135,11 +141,11 @@ def time_used() -> Village:
     return village
 
 
-def _name(village: Village, key: bytes | None) -> str:
+def _name(village: VectorVillage, key: bytes | None) -> str:
     return next(name for name, each in village.keys.items() if each.public == key)
 
 
-PAYMENT_STORIES: dict[str, Callable[[], Village]] = {
+PAYMENT_STORIES: dict[str, Callable[[], VectorVillage]] = {
     "tabs": tabs,
     "key-fees": key_fees,
     "withheld-files": withheld_files,

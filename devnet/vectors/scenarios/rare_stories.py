@@ -1,7 +1,7 @@
 """Test scenarios for rarely used ledger operations, which the other scenarios never execute.
 
-Each function (a story) plays one scenario in a `Village`, a simulated committee with the members m1
-to m4 and the accounts Alice and Bob, and returns the village with its executed batches.
+Each function (a story) plays one scenario in a `VectorVillage`, a simulated committee with the
+members m1 to m4 and the accounts Alice and Bob, and returns the village with its executed batches.
 `operation_steps.py` turns the batches into the `step-*` test vectors, so that every type of
 operation has one.
 
@@ -23,9 +23,9 @@ from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.vectors.fixtures.places import MEMBERS, Seal, digest
 from devnet.vectors.generators.proofs import QUORUM
 from devnet.vectors.scenarios.formed import Formation
-from devnet.vectors.scenarios.sales import TWO_LOTS, Bids, Sale, sell_english
+from devnet.vectors.scenarios.sales import TWO_LOTS, Bids, VillageSale, sell_english
 from devnet.vectors.scenarios.stories import RIGHT
-from devnet.vectors.scenarios.village import JUDGED, RUNNING, VOTED, Village
+from devnet.vectors.scenarios.village import JUDGED, RUNNING, VOTED, VectorVillage
 from identity import schema
 from protocols.auction.commit_reveal import compute_auction_commitment, compute_report_commitment
 from protocols.ledger.market_model import compute_right_id
@@ -66,13 +66,13 @@ from protocols.messages import PREPARE_KIND, Prepare
 _PHASE_MS = 4_000
 
 
-def pay_many() -> Village:
+def pay_many() -> VectorVillage:
     """Alice pays several accounts in one operation, sometimes more than she owns.
 
     At the end she makes so many payments that the collected fees reach the amount from which they
     are shared among the members.
     """
-    village = Village()
+    village = VectorVillage()
     bob = village.keys["bob"].public
     payments = (Payment(bob, 5), Payment(village.keys["m1"].public, 7))
     too_much = (*payments, Payment(bob, 10**9))
@@ -82,9 +82,9 @@ def pay_many() -> Village:
     return village
 
 
-def cancel_tasks() -> Village:
+def cancel_tasks() -> VectorVillage:
     """Alice cancels one task before a seller has won it, and another while its seller runs it."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     for says in ({}, dict.fromkeys(village.members, RUNNING)):
         village.open_task()
@@ -94,7 +94,7 @@ def cancel_tasks() -> Village:
     return village
 
 
-def _open_task(village: Village, offered: OfferedCapability, terms: TaskTerms) -> bytes:
+def _open_task(village: VectorVillage, offered: OfferedCapability, terms: TaskTerms) -> bytes:
     """All members offer the capability, and Alice opens a task. Returns the task's id."""
     village.act(*((name, Offer((offered,))) for name in village.members))
     blob = digest("econode/vectors input")
@@ -104,18 +104,18 @@ def _open_task(village: Village, offered: OfferedCapability, terms: TaskTerms) -
     return task
 
 
-def judge() -> Village:
+def judge() -> VectorVillage:
     """A panel of judges grades a task's result: each commits to a score, then reveals it."""
-    village = Village()
+    village = VectorVillage()
     offered = OfferedCapability(JUDGED, "essays", "1", "judged")
     _open_task(village, offered, TaskTerms(verification="judged"))
     village.play(dict.fromkeys(village.members, RIGHT))
     return village
 
 
-def vote() -> Village:
+def vote() -> VectorVillage:
     """Three sellers answer a task's question. The buyer asks a fourth, and all reveal answers."""
-    village = Village()
+    village = VectorVillage()
     form = AnswerForm("choice", ("yes", "no"))
     offered = OfferedCapability(VOTED, "questions", "1", "votes", form)
     terms = TaskTerms(verification="votes", votes=VoteTerms(form, seats=3, seats_max=4))
@@ -126,21 +126,21 @@ def vote() -> Village:
     return village
 
 
-def cancel_auction() -> Village:
+def cancel_auction() -> VectorVillage:
     """Alice cancels an auction without bids, then tries to open one with only 1 ms for bidding."""
-    sale = Sale("vickrey", "forward")
+    sale = VillageSale("vickrey", "forward")
     sale.village.act(("alice", CancelAuction(sale.id)))
     sale.village.act(("alice", OpenAuction(replace(sale.terms, bid_ms=1))))
     return sale.village
 
 
-def submit_solution() -> Village:
+def submit_solution() -> VectorVillage:
     """Bob improves the outcome of an auction in which bidders may bid for bundles of lots.
 
     The committee's own search for the best winners is switched off, so it picks the bid of 700 for
     both lots. Bob submits a better choice: the two bids of 400 for one lot each.
     """
-    sale = Sale("combinatorial", "forward", TWO_LOTS, rules={"auction_work_max": 0})
+    sale = VillageSale("combinatorial", "forward", TWO_LOTS, rules={"auction_work_max": 0})
     lots = {"m1": (b"\0\1", 700), "m2": (b"\0", 400), "m3": (b"\1", 400)}
     bids: Bids = {name: (BundleBid(*bid),) for name, bid in lots.items()}
     sale.commit(bids)
@@ -150,13 +150,13 @@ def submit_solution() -> Village:
     return sale.village
 
 
-def tune_variable() -> Village:
+def tune_variable() -> VectorVillage:
     """Alice opens a variable: a number whose value is set by the winner of an auction.
 
     Bob wins the auction and sets the value. Each member then commits to a measurement of how well
     the value worked, and reveals it.
     """
-    village = Village()
+    village = VectorVillage()
     terms = VariableTerms(
         name="batch",
         high=9,
@@ -187,7 +187,7 @@ def tune_variable() -> Village:
     return village
 
 
-def _buy_right(village: Village, auction: bytes) -> None:
+def _buy_right(village: VectorVillage, auction: bytes) -> None:
     """Let Bob win the auction for the right to set the variable, as its only bidder.
 
     After the deadline, the bidding closes only when a quorum of members has sent inventories:
@@ -204,25 +204,25 @@ def _buy_right(village: Village, auction: bytes) -> None:
     village.act(("bob", RevealAuctionBid(auction, (BundleBid(b"\0", 40),), salt)))
 
 
-def accuse_member() -> Village:
+def accuse_member() -> VectorVillage:
     """Alice proves that a member voted for two batches at one position, which costs its bond."""
-    village = Village()
+    village = VectorVillage()
     place = (PREPARE_KIND, village.committee.network, village.committee.id)
     votes = (schema.encode(Prepare(0, 1, digest(batch))) for batch in ("one", "other"))
     village.act(("alice", Accuse(*(Seal(MEMBERS[3], vote, *place).encode() for vote in votes))))
     return village
 
 
-def consent_to_upgrade() -> Village:
+def consent_to_upgrade() -> VectorVillage:
     """A quorum announces the next version of the rules, and one member consents to it."""
-    village = Village()
+    village = VectorVillage()
     later = SUPPORTED + 1
     village.act(*((name, AnnounceSemantics(later, "9.0.0")) for name in village.members[:QUORUM]))
     village.act(("m1", ConsentUpgrade(later)))
     return village
 
 
-def cross_border() -> Village:
+def cross_border() -> VectorVillage:
     """Credits go to a formed committee, and some come back.
 
     Then Alice proves that the formed committee has certified two different log entries for one
@@ -241,7 +241,7 @@ def cross_border() -> Village:
     return village
 
 
-def reopen_border() -> Village:
+def reopen_border() -> VectorVillage:
     """The village's knowledge of who is in a formed committee expires, which closes the border.
 
     A quorum of the village reopens the border by stating that committee's members again.
@@ -255,7 +255,7 @@ def reopen_border() -> Village:
     return village
 
 
-RARE_STORIES: tuple[Callable[[], Village], ...] = (
+RARE_STORIES: tuple[Callable[[], VectorVillage], ...] = (
     pay_many,
     cancel_tasks,
     judge,

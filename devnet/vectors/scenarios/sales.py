@@ -1,8 +1,8 @@
 """Scenarios for the test vectors on general auctions: one of each kind, both selling and buying.
 
-Each is played in a `Village`, a small committee. A lot is an auctioned item; a forward auction
-sells it and a reverse one buys it. After a phase's deadline, each member sends an inventory: the
-accounts whose operations it still holds, so that a primary cannot leave out a bid.
+Each is played in a `VectorVillage`, a small committee. A lot is an auctioned item; a forward
+auction sells it and a reverse one buys it. After a phase's deadline, each member sends an
+inventory: the accounts whose operations it still holds, so that a primary cannot leave out a bid.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,7 +13,7 @@ import msgspec
 
 from crdt.facts.auctions import AuctionPhase, AuctionTerms, BundleBid, Lot
 from devnet.vectors.fixtures.places import digest
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from protocols.auction.commit_reveal import compute_auction_commitment
 from protocols.ledger.auction_model import compute_auction_id
 from protocols.ledger.operations.auctions import (
@@ -40,7 +40,7 @@ TWO_LOTS = (("a boat", 100, 1_000), ("an oar", 50, 900))
 Bids = dict[str, tuple[BundleBid, ...]]
 
 
-class Sale:
+class VillageSale:
     """One auction that alice opens in a village."""
 
     def __init__(
@@ -51,7 +51,7 @@ class Sale:
         rules: dict[str, int] | None = None,
         **others: Any,
     ) -> None:
-        self.village = Village(**rules or {})
+        self.village = VectorVillage(**rules or {})
         village = self.village
         listed = tuple(sorted(village.keys[name].public for name in PRICES))
         is_sealed = kind not in ("english", "dutch")
@@ -133,19 +133,19 @@ def make_bids(kind: str) -> Bids:
     return {name: (BundleBid(b"\0", price),) for name, price in PRICES.items()}
 
 
-def sell_sealed(kind: str, direction: str, **others: Any) -> Sale:
+def sell_sealed(kind: str, direction: str, **others: Any) -> VillageSale:
     """Play an auction in which all bidders commit to a bid and reveal it, so it ends at once."""
     lots = TWO_LOTS if kind in ("combinatorial", "call") else ONE_LOT
-    sale = Sale(kind, direction, lots, **others)
+    sale = VillageSale(kind, direction, lots, **others)
     bids = make_bids(kind)
     sale.commit(bids)
     sale.reveal(bids)
     return sale
 
 
-def sell_english(direction: str) -> Sale:
+def sell_english(direction: str) -> VillageSale:
     """Play an English auction with three ever better bids; the last one wins at the deadline."""
-    sale = Sale("english", direction, increment=5)
+    sale = VillageSale("english", direction, increment=5)
     first, step = (200, 50) if direction == "forward" else (900, -50)
     for number, name in enumerate(("m1", "m2", "bob")):
         sale.village.act((name, PlaceBid(sale.id, first + number * step)))
@@ -153,37 +153,37 @@ def sell_english(direction: str) -> Sale:
     return sale
 
 
-def sell_dutch(direction: str) -> Sale:
+def sell_dutch(direction: str) -> VillageSale:
     """Play a Dutch auction, whose price moves until a bidder accepts it."""
     start, limit = (900, 500) if direction == "forward" else (100, 600)
-    sale = Sale("dutch", direction, start=start, step=40, step_ms=100)
+    sale = VillageSale("dutch", direction, start=start, step=40, step_ms=100)
     sale.village.act(("bob", AcceptPrice(sale.id, limit)), wait_ms=100)
     sale.village.act(("m2", AcceptPrice(sale.id, limit)), wait_ms=1_500)
     return sale
 
 
-def held_acceptance() -> Village:
+def held_acceptance() -> VectorVillage:
     """Version 5: the primary holds back bob's acceptance of a dutch price, and orders a later one.
     The inventories name bob, so the auction waits for him, and he wins at his price."""
-    sale = Sale("dutch", "forward", rules={"semantics": 5}, start=900, step=40, step_ms=100)
+    sale = VillageSale("dutch", "forward", rules={"semantics": 5}, start=900, step=40, step_ms=100)
     sale.village.act(("m2", AcceptPrice(sale.id, 600)), wait_ms=1_000)
     sale.miss_deadline("auction_accept", *((name, ("bob",)) for name in ("m1", "m3", "m4")))
     sale.village.act(("bob", AcceptPrice(sale.id, 800)))
     return sale.village
 
 
-def sell_to_nobody(direction: str) -> Sale:
+def sell_to_nobody(direction: str) -> VillageSale:
     """Play an auction in which nobody bids before the deadline."""
-    sale = Sale("vickrey", direction)
+    sale = VillageSale("vickrey", direction)
     sale.miss_deadline("auction_commit", *((name, ()) for name in ("m1", "m2", "m3")))
     return sale
 
 
-def keep_silent(direction: str) -> Sale:
+def keep_silent(direction: str) -> VillageSale:
     """Play an auction in which one of four bidders never reveals its bid. A quorum's inventories
     end the wait, and that bidder's deposit is burned.
     """
-    sale = Sale("vickrey", direction)
+    sale = VillageSale("vickrey", direction)
     bids = make_bids("vickrey")
     sale.commit(bids)
     sale.reveal({name: bids[name] for name in ("m1", "m2", "m3")})
@@ -191,7 +191,7 @@ def keep_silent(direction: str) -> Sale:
     return sale
 
 
-def deliver(paid_ppm: int | None, is_delivered: bool = True) -> Sale:
+def deliver(paid_ppm: int | None, is_delivered: bool = True) -> VillageSale:
     """Play an auction whose lot must be delivered afterwards.
 
     `paid_ppm` is the share of the price that the buyer then agrees to pay. With None the buyer does
@@ -212,10 +212,10 @@ def deliver(paid_ppm: int | None, is_delivered: bool = True) -> Sale:
     return sale
 
 
-Make = Callable[[], Sale]
+Make = Callable[[], VillageSale]
 
 
-def _both(sell: Callable[..., Sale], *args: Any, **others: Any) -> tuple[Make, ...]:
+def _both(sell: Callable[..., VillageSale], *args: Any, **others: Any) -> tuple[Make, ...]:
     """Two makers of the scenario `sell`: as a forward auction, and as a reverse one."""
     return tuple(partial(sell, *args, direction=each, **others) for each in DIRECTIONS)
 
@@ -239,33 +239,33 @@ SALES: dict[str, tuple[Make, ...]] = {
 """The scenarios by kind of auction: first one that sells, then one that buys."""
 
 
-def sale() -> Village:
+def sale() -> VectorVillage:
     """A boat is sold by sealed bids; one of the four bidders never reveals its bid."""
     return keep_silent("forward").village
 
 
-def purchase() -> Village:
+def purchase() -> VectorVillage:
     """Two things are bought by bids for bundles; winners are paid what their absence would cost."""
     return sell_sealed("combinatorial", "reverse").village
 
 
-def delivery() -> Village:
+def delivery() -> VectorVillage:
     """What was sold is delivered, and the buyer pays a part; the rest burns."""
     return deliver(600_000).village
 
 
-def undelivered() -> Village:
+def undelivered() -> VectorVillage:
     """What was sold is never delivered: the buyer gets its money back, and the seller's deposit
     burns."""
     return deliver(None, is_delivered=False).village
 
 
-def unanswered() -> Village:
+def unanswered() -> VectorVillage:
     """The buyer does not say what a delivery is worth, so it pays in full."""
     return deliver(None).village
 
 
-SALE_STORIES: dict[str, Callable[[], Village]] = {
+SALE_STORIES: dict[str, Callable[[], VectorVillage]] = {
     "sale": sale,
     "purchase": purchase,
     "delivery": delivery,

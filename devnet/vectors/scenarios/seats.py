@@ -1,24 +1,24 @@
 """Scenarios (stories) for the test vectors: admitting members by consent, and replacing a key.
 
 A seat is a membership of the committee; a candidate is an account that may be given one. Each
-function plays operations in a `Village` (a small simulated committee with four members), and its
-docstring is published as the description of a test trace. "Version 7" means that version of the
+function plays operations in a `VectorVillage` (a small simulated committee with four members), and
+its docstring is published as the description of a test trace. "Version 7" means that version of the
 ledger's rules.
 """
 
 from collections.abc import Callable
 
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from protocols.ledger.members.votes import VETO_MS
 from protocols.ledger.operations.members import TakePlace, VetoSuccession, VoteMember
 from protocols.ledger.operations.operation import JoinCommittee, LeaveCommittee
 from protocols.ledger.operations.seats import ConsentSeat, Volunteer, VoteSeats
 
 
-def seats_by_consent() -> Village:
+def seats_by_consent() -> VectorVillage:
     """Version 7: two accounts apply, and one withdraws. Three members admit the other, and then
     give it the seat of the fourth, which stays a candidate."""
-    village = Village(semantics=7, seats_by_consent=1)
+    village = VectorVillage(semantics=7, seats_by_consent=1)
     version = village.committee.semantics
     alice, bob, absent = (village.keys[name].public for name in ("alice", "bob", "m4"))
     village.act(("alice", JoinCommittee(10_000, version)), ("bob", Volunteer(10_000, version)))
@@ -30,10 +30,10 @@ def seats_by_consent() -> Village:
     return village
 
 
-def vetoed_succession() -> Village:
+def vetoed_succession() -> VectorVillage:
     """Version 7: a quorum votes to replace a member's key, and that key vetoes it. At the second
     attempt it stays silent for a week, and the successor gets its seat and credits."""
-    village = Village(semantics=7)
+    village = VectorVillage(semantics=7)
     version = village.committee.semantics
     bob = village.keys["bob"].public
     lost = village.keys["m4"].public
@@ -46,7 +46,7 @@ def vetoed_succession() -> Village:
     return village
 
 
-SEAT_STORIES: dict[str, Callable[[], Village]] = {
+SEAT_STORIES: dict[str, Callable[[], VectorVillage]] = {
     "seats-by-consent": seats_by_consent,
     "vetoed-succession": vetoed_succession,
 }

@@ -1,4 +1,4 @@
-"""Scenarios (stories) for the test vectors, played in a small committee (`Village`).
+"""Scenarios (stories) for the test vectors, played in a small committee (`VectorVillage`).
 
 Each function is one scenario, and returns the village with its executed batches. Its docstring is
 published as the description of a test trace, and uses the protocol's words: the requester is the
@@ -29,7 +29,7 @@ from devnet.vectors.scenarios.village import (
     REJECT,
     RUNNING,
     SERVICE,
-    Village,
+    VectorVillage,
 )
 from identity.sealing import BOX_BYTES
 from protocols.ledger.operations.cells import NameWriter, Prepay, WriteCell
@@ -56,22 +56,22 @@ MINUTE_MS = 60_000
 HOUR_MS = 3_600_000
 
 
-def _say(village: Village, output: str, **others: str) -> dict[str, str]:
+def _say(village: VectorVillage, output: str, **others: str) -> dict[str, str]:
     return {name: others.get(name, output) for name in village.members}
 
 
-def commit_reveal() -> Village:
+def commit_reveal() -> VectorVillage:
     """Bids are sealed and revealed: an award at the second price."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     village.open_task()
     village.play(_say(village, RIGHT))
     return village
 
 
-def silent_bidder() -> Village:
+def silent_bidder() -> VectorVillage:
     """One bidder is silent: the phase closes after its deadline, with inventories."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     village.open_task()
     others = dict.fromkeys(village.members[1:], RIGHT)
@@ -81,45 +81,45 @@ def silent_bidder() -> Village:
     return village
 
 
-def verification() -> Village:
+def verification() -> VectorVillage:
     """A verifier reveals another result: it loses its bond, and the others are paid."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     village.open_task()
     village.play(_say(village, RIGHT))
     drawn = [f for _, facts in village.steps for f in facts if isinstance(f, VerifiersDrawn)]
     liar = next(name for name in village.members if village.keys[name].public in drawn[0].verifiers)
-    again = Village()
+    again = VectorVillage()
     again.offer()
     again.open_task()
     again.play(_say(again, RIGHT, **{liar: WRONG}))
     return again
 
 
-def lying_executor() -> Village:
+def lying_executor() -> VectorVillage:
     """The winner reveals a wrong result: byzantine, and its deposit and its bond burn."""
     probe = commit_reveal()
     winner = next(f.winner for _, facts in probe.steps for f in facts if isinstance(f, Awarded))
     name = next(name for name in probe.members if probe.keys[name].public == winner)
-    village = Village()
+    village = VectorVillage()
     village.offer()
     village.open_task()
     village.play(_say(village, RIGHT, **{name: WRONG}))
     return village
 
 
-def failing_executor() -> Village:
+def failing_executor() -> VectorVillage:
     """The winner has no result: poor, and the task is auctioned again."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     village.open_task()
     village.play(_say(village, FAIL))
     return village
 
 
-def missed_lease() -> Village:
+def missed_lease() -> VectorVillage:
     """The winner does nothing: poor, and a share of its deposit burns."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     village.open_task()
     village.play(_say(village, RIGHT), until="awarded")
@@ -128,9 +128,9 @@ def missed_lease() -> Village:
     return village
 
 
-def settlement() -> Village:
+def settlement() -> VectorVillage:
     """The four grades: excellent, satisfactory, poor and byzantine, each with what it pays."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     for capability in (CAPABILITY, SERVICE):
         village.open_task(capability=capability)
@@ -150,16 +150,16 @@ def settlement() -> Village:
     return village
 
 
-def _hold_nothing(village: Village) -> Inventory:
+def _hold_nothing(village: VectorVillage) -> Inventory:
     """Make an inventory for the village's only task, which says that no operation is waiting."""
     (task,) = village.chain.state.tasks()
     assert task.stage != "queued"
     return Inventory((Held(task.task, task.round, task.stage, ()),))
 
 
-def accepted_work() -> Village:
+def accepted_work() -> VectorVillage:
     """The requester pays a part of the price for one result, and nothing for another."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     for paid_ppm in (600_000, 0):
         village.open_task(capability=SERVICE)
@@ -169,9 +169,9 @@ def accepted_work() -> Village:
     return village
 
 
-def sealed_input() -> Village:
+def sealed_input() -> VectorVillage:
     """An executor is given the key to its input, its verifier is not: the requester pays."""
-    village = Village(semantics=3)
+    village = VectorVillage(semantics=3)
     village.offer()
     village.open_task(sealed=True)
     village.play(_say(village, RIGHT))
@@ -186,9 +186,9 @@ def sealed_input() -> Village:
     return village
 
 
-def wrong_reveal() -> Village:
+def wrong_reveal() -> VectorVillage:
     """A bidder reveals another price than it sealed: that is refused, and the right one counts."""
-    village = Village()
+    village = VectorVillage()
     village.offer()
     village.open_task()
     village.play(_say(village, RIGHT), until="bids_closed")
@@ -199,18 +199,18 @@ def wrong_reveal() -> Village:
     return village
 
 
-def membership() -> Village:
+def membership() -> VectorVillage:
     """One member joins and one leaves: epochs 1 and 2."""
-    village = Village()
+    village = VectorVillage()
     village.act(("bob", JoinCommittee(bond=20_000)))
     village.act(("m2", LeaveCommittee()))
     village.act(("m2", LeaveCommittee()), ("alice", LeaveCommittee()))
     return village
 
 
-def credits_() -> Village:
+def credits_() -> VectorVillage:
     """Transfers and bonds, accepted and refused ones."""
-    village = Village()
+    village = VectorVillage()
     to = village.keys["m1"].public
     village.act(("alice", Transfer(to, 500)), ("bob", Transfer(to, 100_000_000)))
     village.act(("alice", Bond(5_000)), ("bob", Bond(1)))
@@ -222,9 +222,9 @@ def credits_() -> Village:
     return village
 
 
-def forming() -> Village:
+def forming() -> VectorVillage:
     """A further committee is proposed and formed with the last consent; another one lapses."""
-    village = Village()
+    village = VectorVillage()
     members = tuple(sorted(village.keys[name].public for name in village.members))
     village.act(("alice", FormCommittee("work", members, 5_000, 100, HOUR_MS)))
     proposal = next(iter(village.chain.state.proposals())).committee
@@ -235,10 +235,10 @@ def forming() -> Village:
     return village
 
 
-def long_work() -> Village:
+def long_work() -> VectorVillage:
     """Version 5: a task waits for an agent with room, a lone bidder gets its bid, and executor and
     verifier send heartbeats within an open lease."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     village.offer("m1", "m2")
     for _ in range(3):
         village.open_task(check_fee=110)
@@ -251,10 +251,10 @@ def long_work() -> Village:
     return village
 
 
-def rejected_input() -> Village:
+def rejected_input() -> VectorVillage:
     """Version 5: a rejection of the input is paid for where it was checked, and unpaid
     elsewhere."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     village.offer()
     village.open_task(check_fee=110)
     village.play(_say(village, REJECT))
@@ -263,10 +263,10 @@ def rejected_input() -> Village:
     return village
 
 
-def packs() -> Village:
+def packs() -> VectorVillage:
     """Version 5: a pack of the items "one", "two" and "three" goes to agents that announce packs.
     The first gives "ONE", the second a KeyError; the third is left out, and is not paid."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     village.offer()
     packing = Offer((msgspec.structs.replace(OFFERED, packs=True),))
     village.act(("m1", packing), ("m2", packing))
@@ -275,10 +275,10 @@ def packs() -> Village:
     return village
 
 
-def needs() -> Village:
+def needs() -> VectorVillage:
     """Version 5: tasks with needs go to the three members that meet them, one of which serves only
     their buyer. The second task's file has a holder; the third avoids too many, and is refused."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     large = Resources(8 << 30, 16 << 30, 4, 1, ("eu",))
     small = Resources(1 << 30, 2 << 30, 1)
     served = (Served(OFFERED.id, village.keys["alice"].public),)
@@ -295,10 +295,10 @@ def needs() -> Village:
     return village
 
 
-def strikes() -> Village:
+def strikes() -> VectorVillage:
     """Version 5: a first wrong result costs a fine and the offer. The agent offers again, is
     outvoted again, and loses its bond."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     village.offer("m1", "m2", "m3")
     state = village.chain.state
     liar = village.keys["m1"].public
@@ -310,11 +310,11 @@ def strikes() -> Village:
     return village
 
 
-def drawn_bidders() -> Village:
+def drawn_bidders() -> VectorVillage:
     """Version 5: five of seven agents are drawn by bond, and an eighth quotes too much. The second
     auction is drawn on the roll, which lacks a newcomer, and stalls. A task that no quote fits
     fails at once."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     workers = [village.hire(f"w{number}", bond=7_000 * number) for number in range(1, 5)]
     prices = (*range(100, 170, 10), 10**6)
     for name, price in zip((*village.members, *workers), prices, strict=True):
@@ -332,10 +332,10 @@ def drawn_bidders() -> Village:
     return village
 
 
-def reserved_cells() -> Village:
+def reserved_cells() -> VectorVillage:
     """Version 5: a payment after the deletion of its cell begins another series. A writer of
     another account's cells is refused under actors/ and names/."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     owner, writer = (village.keys[name].public for name in ("m1", "m2"))
     payment = ("m1", Prepay(writer, bytes(16), 30))
     village.act(payment, payment)
@@ -348,10 +348,10 @@ def reserved_cells() -> Village:
     return village
 
 
-def spot_checks() -> Village:
+def spot_checks() -> VectorVillage:
     """Version 5: a verifier samples a pack of 96 items, and the executor's result is accepted. In a
     second pack the executor lies: the disputed item is run again, and the executor is fined."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     offer = Offer((msgspec.structs.replace(OFFERED, packs=True),))
     village.act(*((name, offer) for name in ("m1", "m2", "m3")))
     for says in (RIGHT, WRONG):
@@ -363,11 +363,11 @@ def spot_checks() -> Village:
     return village
 
 
-def tolerance() -> Village:
+def tolerance() -> VectorVillage:
     """Version 5: two sellers run packs with a tolerance. In the first, their digests differ, and
     the requester confirms that the results are close. In the second the verifier says that they
     differ: the task is not reproducible, and both runs are paid."""
-    village = Village(semantics=5)
+    village = VectorVillage(semantics=5)
     offer = Offer((msgspec.structs.replace(OFFERED, packs=True),))
     village.act(*((name, offer) for name in ("m1", "m2")))
     for is_close in (True, False):
@@ -380,7 +380,7 @@ def tolerance() -> Village:
     return village
 
 
-STORIES: dict[str, Callable[[], Village]] = {
+STORIES: dict[str, Callable[[], VectorVillage]] = {
     "commit-reveal": commit_reveal,
     "silent-bidder": silent_bidder,
     "verification": verification,
@@ -394,7 +394,7 @@ STORIES: dict[str, Callable[[], Village]] = {
     "credits": credits_,
     "forming": forming,
 }
-LATER_STORIES: dict[str, Callable[[], Village]] = {
+LATER_STORIES: dict[str, Callable[[], VectorVillage]] = {
     "sealed-input": sealed_input,
     "long-work": long_work,
     "rejected-input": rejected_input,

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from protocols.ledger.named_rules import SINCE
 from protocols.ledger.operations.cells import NameWriter, WriteCell
 from protocols.ledger.operations.operation import Transfer
@@ -10,9 +10,9 @@ from protocols.ledger.operations.tabs import FundTab
 from protocols.ledger.successor.founding import make_successor
 
 
-def make_predecessor() -> Village:
+def make_predecessor() -> VectorVillage:
     """A committee with an open task, a tab, a cell, a named writer and an empty account."""
-    village = Village(semantics=7)
+    village = VectorVillage(semantics=7)
     alice = village.keys["alice"].public
     village.offer()
     village.open_task()
@@ -25,7 +25,7 @@ def make_predecessor() -> Village:
     return village
 
 
-def successor() -> Village:
+def successor() -> VectorVillage:
     """Version 8: the genesis takes over bonds, a cell, a named writer, the treasury and an empty
     account from a predecessor. The writer replaces the cell, which frees its deposit."""
     village = make_predecessor()

@@ -1,4 +1,4 @@
-"""`Village`, a small committee with real keys and rules, whose batches become test vectors.
+"""`VectorVillage`, a small committee with real keys and rules, whose batches become test vectors.
 
 There is no consensus or network: a scenario (story) submits operations with `act`, and lets the
 sellers bid, work and check with `play`. Each executed batch is kept in `steps`. A pack is a task
@@ -23,11 +23,11 @@ from devnet.vectors.generators.proofs import QUORUM, certify
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
-from protocols.agents.findings import Failure, Findings, Outcome, Output, Rejection
+from protocols.agents.findings import Findings, HeldOutput, InputRejection, Outcome, RunFailure
 from protocols.agents.plan import Planner
-from protocols.agents.spot import Finding, Sample, choose_item_to_prove, make_run_key
+from protocols.agents.spot import SpotFinding, SpotSample, choose_item_to_prove, make_run_key
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.ledger.chain import Chain
 from protocols.ledger.duties import Duty
@@ -48,7 +48,7 @@ from protocols.ledger.outages import find_missed_pulse_ms
 from protocols.ledger.proofs import light
 from protocols.ledger.requests import parse_request
 from protocols.messages import compute_batch_digest
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.tasks.packs import encode_pack_output
 
 CAPABILITY = digest("econode/vectors capability")
@@ -71,7 +71,7 @@ SCORE, ANSWER = 80, b"\0"
 """The score of every judge, and the answer of every voter."""
 
 
-class Village:
+class VectorVillage:
     """A committee with the members m1 to m4, and two other accounts, alice and bob."""
 
     holds_files = True
@@ -200,7 +200,7 @@ class Village:
         self.time_ms = chain.get_time_ms()
         return outcome.facts
 
-    def _load(self, data: bytes) -> Request:
+    def _load(self, data: bytes) -> VerifiedOperation:
         request, _ = parse_request(data, self.committee)
         return request
 
@@ -257,30 +257,33 @@ class Village:
 
     def _plan(self, name: str, said: str) -> list[tuple[str, Body]]:
         run_us = self.runs_us.get(name, 0)
-        others: dict[str, Outcome] = {FAIL: Failure("crashed"), REJECT: Rejection("KeyError")}
+        others: dict[str, Outcome] = {
+            FAIL: RunFailure("crashed"),
+            REJECT: InputRejection("KeyError"),
+        }
         results = [(OUTPUT, b"ONE"), (REJECTED, b"KeyError"), (LEFT_OUT, b"")]
         others[PACK] = replace(
             encode_pack_output([b"one", b"two", b"three"], results)[1], run_us=1_500
         )
-        outcome = others.get(said) or Output(digest(said), OUTPUT_BYTES, None, run_us)
+        outcome = others.get(said) or HeldOutput(digest(said), OUTPUT_BYTES, None, run_us)
         state = self.chain.state
         outcomes = {task.task: outcome for task in state.tasks() if said != RUNNING}
         receipts = dict.fromkeys(outcomes, self.sign_receipts(digest(said)))
-        loads = dict.fromkeys((CAPABILITY, SERVICE, JUDGED, VOTED), Load(workers=1))
+        loads = dict.fromkeys((CAPABILITY, SERVICE, JUDGED, VOTED), CapabilityLoad(workers=1))
         planner = self._planners[name]
         samples = {}
         for duty in (d for d in self.list_duties(name) if state.books.tasks[d.task].terms.checks):
             leaves = self._outputs[digest(said)] = _make_leaves(said, duty.items)
             root = PackRoot(compute_root(leaves), 0)
-            outcomes[duty.task] = Output(digest(said), OUTPUT_BYTES, root, run_us)
+            outcomes[duty.task] = HeldOutput(digest(said), OUTPUT_BYTES, root, run_us)
             found = tuple(leaves[number] for number in planner.list_sampled(state, duty))
             task = state.books.tasks[duty.task]
             finding = None
             if task.checking.compares_values and duty.kind == "open_sample":
                 differing = () if self.is_close else tuple(range(len(found)))
                 shown = choose_item_to_prove(task, planner.derive_spot_salt(task), differing)
-                finding = Finding(differing, shown, OUTPUT_BYTES)
-            samples[make_run_key(task)] = Sample(
+                finding = SpotFinding(differing, shown, OUTPUT_BYTES)
+            samples[make_run_key(task)] = SpotSample(
                 found, self._outputs.get(duty.output), finding, run_us=run_us
             )
         rounds = [(duty.task, duty.round) for duty in self.list_duties(name)]

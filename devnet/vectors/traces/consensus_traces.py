@@ -1,8 +1,9 @@
 """Makes and replays test traces of PBFT consensus: all that one member receives and sends.
 
-Four members run the real consensus cores in a `Table`. Frames arrive in the order in which they
-were sent, one each millisecond; nothing is random. Each function in `TABLES` plays one scenario,
-and its docstring is published as the trace's description; there, "this member" is the recorded one.
+Four members run the real consensus cores in a `TracedCommittee`. Frames arrive in the order in
+which they were sent, one each millisecond; nothing is random. Each function in `TABLES` plays one
+scenario, and its docstring is published as the trace's description; there, "this member" is the
+recorded one.
 """
 
 import hashlib
@@ -15,7 +16,7 @@ import msgspec
 from devnet.vectors.fixtures.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest
 from devnet.vectors.form import InvalidVectors
 from devnet.vectors.traces.economy_traces import describe_difference
-from devnet.vectors.traces.party import Party
+from devnet.vectors.traces.party import TracedMember
 from devnet.vectors.traces.trace_form import TRACE_FORMAT, ConsensusTrace, MemberStep
 from identity import keys, schema
 from identity.errors import EconodeError
@@ -64,11 +65,11 @@ HERO = 1
 """The member whose trace is recorded: a backup in view 0, the primary of view 1."""
 
 
-class Table:
+class TracedCommittee:
     """A simulated committee: four members, the frames in transit, and one member's trace."""
 
     def __init__(self, silent: frozenset[int] = frozenset()) -> None:
-        self.parties = [Party(GENESIS, key) for key in MEMBERS]
+        self.parties = [TracedMember(GENESIS, key) for key in MEMBERS]
         self.silent = silent
         """The indexes of the members that neither receive nor send anything."""
         self.now_ms = CREATED_MS + 1_000
@@ -149,17 +150,17 @@ def say(*statements: bytes) -> bytes:
     return encode_frame(Votes(committee=PLACE.id, statements=statements))
 
 
-def normal_case() -> Table:
+def normal_case() -> TracedCommittee:
     """Members ask for their earlier statements, then order a first batch for its clock readings,
     and a payment."""
-    table = Table()
+    table = TracedCommittee()
     table.tick()
     table.submit()
     table.until(lambda: table.parties[HERO].chain.get_next_nonce(CLIENT.public) > 1)
     return table
 
 
-def checkpoint() -> Table:
+def checkpoint() -> TracedCommittee:
     """Ten batches, and the checkpoint after them becomes stable."""
     table = normal_case()
     party = table.parties[HERO]
@@ -169,7 +170,7 @@ def checkpoint() -> Table:
     return table
 
 
-def view_change() -> Table:
+def view_change() -> TracedCommittee:
     """The primary falls silent: its backups leave the view, and this member leads the next one."""
     table = normal_case()
     table.silent = frozenset((0,))
@@ -180,10 +181,10 @@ def view_change() -> Table:
     return table
 
 
-def lying_primary() -> Table:
+def lying_primary() -> TracedCommittee:
     """All others leave for view 2. NEW-VIEWs that do not follow from their VIEW-CHANGEs, or come
     from another member, are refused and change nothing; the right one begins the view."""
-    table = Table()
+    table = TracedCommittee()
     table.tick()
     others = [index for index in range(len(MEMBERS)) if index != HERO]
     table.silent = frozenset(others)
@@ -207,7 +208,7 @@ def lying_primary() -> Table:
     return table
 
 
-def equivocation() -> Table:
+def equivocation() -> TracedCommittee:
     """The primary proposes two batches at one position, and a backup votes twice: this member keeps
     the first ones, and stores the evidence."""
     table = normal_case()
@@ -224,7 +225,7 @@ def equivocation() -> Table:
     return table
 
 
-def faults() -> Table:
+def faults() -> TracedCommittee:
     """Frames that no honest peer sends: each is refused and changes nothing."""
     table = normal_case()
     position = table.parties[HERO].chain.get_position() + 1
@@ -244,7 +245,7 @@ def faults() -> Table:
     return table
 
 
-TABLES: dict[str, Callable[[], Table]] = {
+TABLES: dict[str, Callable[[], TracedCommittee]] = {
     "normal-case": normal_case,
     "checkpoint": checkpoint,
     "view-change": view_change,
@@ -275,7 +276,7 @@ def replay(trace: ConsensusTrace) -> str | None:
     try:
         data = bytes.fromhex(trace.genesis)
         genesis = schema.decode(data, Genesis, size_max=FRAME_BYTES_MAX)
-        party = Party(genesis, PrivateKey(bytes.fromhex(trace.seed)))
+        party = TracedMember(genesis, PrivateKey(bytes.fromhex(trace.seed)))
     except (EconodeError, ValueError) as error:
         raise InvalidVectors(f"{trace.name}: {error}") from None
     for number, step in enumerate(trace.steps):

@@ -1,6 +1,7 @@
 """Makes and replays test traces of the ledger's rules: sequences of batches with their results.
 
-Each trace records one story: a function that plays a scenario in a `Village`, a small committee.
+Each trace records one story: a function that plays a scenario in a `VectorVillage`, a small
+committee.
 """
 
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ from devnet.vectors.scenarios.payments import PAYMENT_STORIES
 from devnet.vectors.scenarios.sales import SALE_STORIES
 from devnet.vectors.scenarios.seats import SEAT_STORIES
 from devnet.vectors.scenarios.stories import LATER_STORIES, STORIES
-from devnet.vectors.scenarios.village import Village, list_tags
+from devnet.vectors.scenarios.village import VectorVillage, list_tags
 from devnet.vectors.traces.trace_form import TRACE_FORMAT, BatchStep, EconomyTrace
 from identity import schema
 from identity.errors import EconodeError, InvalidBytes
@@ -53,7 +54,7 @@ def make_traces() -> Iterator[EconomyTrace]:
         yield _make_trace(name, " ".join((story.__doc__ or "").split()), story())
 
 
-def _make_trace(name: str, about: str, village: Village) -> EconomyTrace:
+def _make_trace(name: str, about: str, village: VectorVillage) -> EconomyTrace:
     steps = []
     for case, facts in village.steps:
         steps.append(

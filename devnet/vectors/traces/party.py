@@ -14,7 +14,7 @@ from protocols.router import Router, Seat, decode_frame, encode_frame, pack_vote
 from protocols.step import Send, Step
 
 
-class Party:
+class TracedMember:
     """One committee member with its consensus core and ledger, started without any stored votes."""
 
     def __init__(self, genesis: Genesis, key: PrivateKey) -> None:

@@ -20,31 +20,31 @@ from econode.exec.folders.following import note_followed
 from econode.exec.folders.inheriting import ChainNotes, load_chain, load_start
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.accepting import Acceptance
-from econode.exec.folders.receiving.held import Held
+from econode.exec.folders.receiving.held import HeldChange
 from econode.exec.folders.scope import Extra, Scope
-from econode.exec.folders.sending.consent import Consent, read_sellers
+from econode.exec.folders.sending.consent import FolderConsent, read_sellers
 from econode.exec.folders.sending.shipment import Shipment, pack
 from econode.exec.folders.travelling import record_facts
-from econode.exec.formats.manifest import Entry, Kind, describe_version
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, describe_version
 from econode.exec.formats.queue_messages import EDITED_MAX, PREDECESSORS_MAX
 from econode.exec.inputs.inherited import add_base
-from econode.exec.link import Link, SellerFailed
+from econode.exec.link import NodeLink, SellerFailed
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS
 from econode.exec.sweeps.notes import load_notes
 from econode.problem import Problem
-from econode.project.policy import Hold
+from econode.project.policy import HoldReason
 from econode.schemas.jobs import JobShown
 from econode.schemas.starts import ChainPlan, InputSource, StartPlan
 from econode.text.wording import flag
 
 
-class Chain:
+class JobChain:
     """The jobs that a new job will follow. Methods raise Problem or OSError.
 
     It has no `predecessors` if all their files are at home already.
     """
 
-    def __init__(self, link: Link, project: Project, named: Sequence[str]) -> None:
+    def __init__(self, link: NodeLink, project: Project, named: Sequence[str]) -> None:
         self._link = link
         self._project = project
         history = project.history
@@ -105,7 +105,7 @@ class Chain:
 
 @dataclass(frozen=True)
 class PlannedChain:
-    link: Link
+    link: NodeLink
     last_predecessors: Sequence[str]
     plan: ChainPlan
 
@@ -141,25 +141,25 @@ def _check_followable(job: JobShown) -> None:
         raise Problem("invalid-request", detail, where=flag("--after"), remedy="run it again first")
 
 
-def _is_absorbable(link: Link, project: Project, job: str) -> bool:
+def _is_absorbable(link: NodeLink, project: Project, job: str) -> bool:
     """Whether a job has succeeded, and all its files are delivered or held."""
     shown = link.call(routes.SHOW, prefix=job)
     is_delivered = not shown.detached or load_baseline(project.history, job).is_delivered
     return shown.state == "done" and is_delivered
 
 
-def _list_held(project: Project, job: str) -> list[Held]:
+def _list_held(project: Project, job: str) -> list[HeldChange]:
     """The held results of a job that its followers need."""
     return [held for held in Acceptance(project, job).list_held() if not held.is_undone]
 
 
-def _list_sellers(link: Link, job: str) -> list[str]:
+def _list_sellers(link: NodeLink, job: str) -> list[str]:
     if command := link.call(routes.SHOW, prefix=job).command:
         return [command.seller]
     return [part.seller for part in link.call(routes.SWEEP, prefix=job).parts]
 
 
-def _make_plan(link: Link, shipment: Shipment, notes: ChainNotes) -> ChainPlan:
+def _make_plan(link: NodeLink, shipment: Shipment, notes: ChainNotes) -> ChainPlan:
     project = shipment.project
     edited = _list_edited(shipment, notes.predecessors)
     if len(edited) > EDITED_MAX:
@@ -205,7 +205,7 @@ def _find_obstacle(shipment: Shipment, absorbed: Collection[str]) -> str:
     for job in absorbed:
         is_resumed = inheriting.find_successor(project.history, job)
         for held in _list_held(project, job):
-            is_clash = held.reason is Hold.CHANGED
+            is_clash = held.reason is HoldReason.CHANGED
             # A clash fails its input, so the job that resumes it brings a newer version.
             if held.entry.path in shipment.baseline.overlay or (is_clash and is_resumed):
                 continue
@@ -229,7 +229,7 @@ def _list_edited(shipment: Shipment, predecessors: Collection[str]) -> dict[byte
         if start.is_delivered:  # its start is forgotten, but the files that have arrived are known
             paths = left.keys() - {x.entry.path for x in Acceptance(project, job).list_held()}
         for path in paths:
-            absent = Entry(path, Kind.DELETED)
+            absent = ManifestEntry(path, EntryKind.DELETED)
             version = describe_version(shipment.scan.entries.get(path, absent))
             known = [] if start.is_delivered else [start.sent.get(path, absent)]
             known += [left[path]] if path in left else []
@@ -242,7 +242,7 @@ def _list_edited(shipment: Shipment, predecessors: Collection[str]) -> dict[byte
 # --- ending a pause -------------------------------------------------------------------------------
 
 
-def continue_followers(link: Link, project: Project, job: str) -> None:
+def continue_followers(link: NodeLink, project: Project, job: str) -> None:
     """After a fetch, restart the paused followers of a job. Raises Problem or OSError."""
     for follower, notes in _list_unbegun(link, project, job):
         is_paused = follower.chain == "paused"
@@ -254,11 +254,11 @@ def continue_followers(link: Link, project: Project, job: str) -> None:
             _restart(link, project, follower, notes)
 
 
-def _has_paused(link: Link, notes: ChainNotes) -> bool:
+def _has_paused(link: NodeLink, notes: ChainNotes) -> bool:
     return any(link.call(routes.SHOW, prefix=job).chain == "paused" for job in notes.predecessors)
 
 
-def pass_followers(link: Link, project: Project, job: str, successor: str) -> None:
+def pass_followers(link: NodeLink, project: Project, job: str, successor: str) -> None:
     """Let the followers of a job follow the one that resumes it. Raises Problem or OSError."""
     inheriting.note_resumed(project.history, job, successor)
     for follower, notes in _list_unbegun(link, project, job):
@@ -274,7 +274,7 @@ def pass_followers(link: Link, project: Project, job: str, successor: str) -> No
             )
 
 
-def _list_unbegun(link: Link, project: Project, job: str) -> list[tuple[JobShown, ChainNotes]]:
+def _list_unbegun(link: NodeLink, project: Project, job: str) -> list[tuple[JobShown, ChainNotes]]:
     """The followers that still wait, the last first, so that none begins before its restart."""
     followers = []
     for short_id in inheriting.list_followers(project.history, job):
@@ -284,7 +284,7 @@ def _list_unbegun(link: Link, project: Project, job: str) -> list[tuple[JobShown
     return sorted(followers, key=lambda pair: -len(pair[1].predecessors))
 
 
-def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes) -> None:
+def _restart(link: NodeLink, project: Project, follower: JobShown, notes: ChainNotes) -> None:
     history = project.history
     short_id = shorten(follower.id)
     absorbed = [job for job in notes.predecessors if _is_absorbable(link, project, job)]
@@ -309,7 +309,9 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
         if stale := next(rewritten, b""):
             name = stale.decode(errors="replace")[-200:]
             refusal = f"it has an older {name} than the job before it has left; cancel this job"
-        common = {path: x for path, x in common.items() if path not in own or x.kind is Kind.FOLDER}
+        common = {
+            path: x for path, x in common.items() if path not in own or x.kind is EntryKind.FOLDER
+        }
         baseline = replace(
             baseline, sent={**baseline.sent, **{x: before[x] for x in own & before.keys()}}
         )
@@ -344,7 +346,7 @@ def _renew_scope(project: Project, notes: ChainNotes, sellers: list[str]) -> tup
     if notes.typed is None:
         return scope, ""
     typed = [(kind, os.fsdecode(path)) for kind, path in notes.typed if os.path.lexists(path)]
-    consent = Consent(scope.working_folder, typed).for_token(project.history.token)
+    consent = FolderConsent(scope.working_folder, typed).for_token(project.history.token)
     agreed = consent.find_scope(sellers)
     if agreed.root != scope.root:
         return (
@@ -355,7 +357,11 @@ def _renew_scope(project: Project, notes: ChainNotes, sellers: list[str]) -> tup
 
 
 def _upload(
-    link: Link, job: JobShown, sellers: list[str], shipment: Shipment, entries: Collection[Entry]
+    link: NodeLink,
+    job: JobShown,
+    sellers: list[str],
+    shipment: Shipment,
+    entries: Collection[ManifestEntry],
 ) -> bytes:
     """Send a snapshot to a job's sellers. The inputs of one that misses it go to the others."""
     recipes = []

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from econode.exec import routes
-from econode.exec.chains.chain import Chain
+from econode.exec.chains.chain import JobChain
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.deliver.job_end import await_end
 from econode.exec.describe.option import Interface
@@ -18,7 +18,7 @@ from econode.exec.folders.following import note_followed
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.accepting import Acceptance
 from econode.exec.job import JobStatus
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.text.wording import flag
@@ -29,8 +29,8 @@ _AFTER = flag("--after")
 
 
 def resolve_after(
-    options: Options, link: Link, status: JobStatus, open_project: Callable[[bytes], Project]
-) -> Chain | None:
+    options: Options, link: NodeLink, status: JobStatus, open_project: Callable[[bytes], Project]
+) -> JobChain | None:
     """The chain for which a detached job must wait. Raises Problem or OSError.
 
     A command in the foreground waits here instead, and fetches the jobs that it follows.
@@ -55,11 +55,13 @@ def resolve_after(
             _take_results(options, link, project, each)
     if not options.is_detached:
         return None
-    chain = Chain(link, project, [shorten(each.id) for each in earlier])
+    chain = JobChain(link, project, [shorten(each.id) for each in earlier])
     return chain if chain.predecessors else None
 
 
-def _await_success(options: Options, link: Link, status: JobStatus, earlier: JobShown) -> JobShown:
+def _await_success(
+    options: Options, link: NodeLink, status: JobStatus, earlier: JobShown
+) -> JobShown:
     waits = f"it waits for job {shorten(earlier.id)}"
     while earlier.state == "running":
         link.display.print_status_once(f"{waits}: {earlier.name}")
@@ -77,7 +79,7 @@ def _await_success(options: Options, link: Link, status: JobStatus, earlier: Job
     return earlier
 
 
-def _take_results(options: Options, link: Link, project: Project, earlier: JobShown) -> None:
+def _take_results(options: Options, link: NodeLink, project: Project, earlier: JobShown) -> None:
     """The node calls a job done before its files have arrived."""
     history, short_id = project.history, shorten(earlier.id)
 
@@ -94,7 +96,7 @@ def _take_results(options: Options, link: Link, project: Project, earlier: JobSh
         raise Problem("invalid-request", detail, where=_AFTER, remedy=remedy)
 
 
-def fetch_earlier(link: Link, job: str) -> None:
+def fetch_earlier(link: NodeLink, job: str) -> None:
     """Fetch another job before the link's own is packed. Raises Problem or OSError."""
     own = link.job
     link.turn_to(job)

@@ -16,9 +16,9 @@ from typing import IO, NamedTuple
 
 import msgspec
 
-from econode.exec.checks.part import TOLERANCE, Comparison, Part
+from econode.exec.checks.part import TOLERANCE, DifferingPart, PartsComparison
 from econode.exec.checks.timings import mentions_time
-from econode.functions.results.archives import Member
+from econode.functions.results.archives import UnpackedMember
 from econode.functions.results.differences import ROW_ITEMS_MAX
 from econode.values.closeness import compare_numbers, compare_trees
 
@@ -55,7 +55,7 @@ class _Tensor(msgspec.Struct):
     data_offsets: tuple[int, int] = (0, 0)
 
 
-def compare(name: str, first: Path, second: Path) -> Comparison | None:
+def compare(name: str, first: Path, second: Path) -> PartsComparison | None:
     """None unless both files have one of these formats, and the same shape. Raises OSError."""
     with first.open("rb") as file:
         head = file.read(len(_NPY_MAGIC) + 2)
@@ -66,11 +66,11 @@ def compare(name: str, first: Path, second: Path) -> Comparison | None:
     return _compare_pickles(name, first, second)
 
 
-def compare_raw(name: str, first: Path, second: Path, dtype: str) -> Comparison:
+def compare_raw(name: str, first: Path, second: Path, dtype: str) -> PartsComparison:
     """Compare two files that hold nothing but floats."""
     size = first.stat().st_size
     if size != second.stat().st_size:
-        return Comparison({(): Part(name, "the sizes differ")})
+        return PartsComparison({(): DifferingPart(name, "the sizes differ")})
     return _compare_spans(first, second, [_Span(name, size, dtype)])
 
 
@@ -111,8 +111,8 @@ def _read_safetensors(name: str, path: Path, head: bytes, size: int) -> list[_Sp
     return spans if 8 + length + position == size else []
 
 
-def _compare_spans(first: Path, second: Path, spans: Sequence[_Span]) -> Comparison:
-    found = Comparison()
+def _compare_spans(first: Path, second: Path, spans: Sequence[_Span]) -> PartsComparison:
+    found = PartsComparison()
     with first.open("rb") as ours, second.open("rb") as theirs:
         for index, span in enumerate(spans):
             examples = dict(_compare_columns(ours, theirs, span))
@@ -120,7 +120,7 @@ def _compare_spans(first: Path, second: Path, spans: Sequence[_Span]) -> Compari
             found.count_equal(weight * (span.width - len(examples)) * (span.dtype != _BYTES))
             for column, example in sorted(examples.items()):
                 name = f"column {column + 1} of {span.name}" if span.width > 1 else span.name
-                found.parts[index, column] = Part(name, example, max(1, weight))
+                found.parts[index, column] = DifferingPart(name, example, max(1, weight))
     return found
 
 
@@ -166,12 +166,12 @@ def _list_instructions(path: Path) -> list[tuple[str, object]] | None:
     return None
 
 
-def _compare_pickles(name: str, first: Path, second: Path) -> Comparison | None:
+def _compare_pickles(name: str, first: Path, second: Path) -> PartsComparison | None:
     ours = _list_instructions(first)
     theirs = ours and _list_instructions(second)
     if not (ours and theirs) or len(ours) != len(theirs):
         return None
-    found = Comparison()
+    found = PartsComparison()
     labels = _list_values(ours)
     for index, ((code, value), (other_code, other)) in enumerate(zip(ours, theirs, strict=True)):
         weight = 1 + len(value) // 8 if isinstance(value, bytes | bytearray) else 1
@@ -187,7 +187,9 @@ def _compare_pickles(name: str, first: Path, second: Path) -> Comparison | None:
         label = labels[index] if isinstance(labels[index], str) else ""
         where = f"the value after {label!r:.40} in {name}" if label else name
         is_time = are_numbers and mentions_time(str(label).encode(errors="replace"))
-        found.parts[len(ours), index] = Part(where, example, weight, looks_like_time=is_time)
+        found.parts[len(ours), index] = DifferingPart(
+            where, example, weight, looks_like_time=is_time
+        )
     return found
 
 
@@ -207,7 +209,7 @@ def _list_values(instructions: Sequence[tuple[str, object]]) -> list[object]:
     return values
 
 
-def list_tensor_types(members: Sequence[Member]) -> dict[str, str]:
+def list_tensor_types(members: Sequence[UnpackedMember]) -> dict[str, str]:
     """The numpy type of each member of a PyTorch checkpoint that holds floats, by its name."""
     pickles = [member for member in members if member.name.endswith("/data.pkl")]
     if len(pickles) != 1:

@@ -8,19 +8,19 @@ from pathlib import Path
 
 from econode.exec.checks.conclusion import Checks, describe, make_summary, open_scratch
 from econode.exec.checks.recruiter import MakeWitness, Recruiter
-from econode.exec.checks.vote import Finding, Verdict, Witness
-from econode.exec.checks.witnesses import Runner, SellerWitness, SharedInput, Task
+from econode.exec.checks.vote import VoteFinding, Witness, WitnessVerdict
+from econode.exec.checks.witnesses import SellerWitness, SharedInput, WitnessRunner, WitnessTask
 from econode.exec.deliver.reporter import make_reporter
 from econode.exec.describe.options import Options
 from econode.exec.display import Display, describe_cost
 from econode.exec.folders.baseline import Baseline
 from econode.exec.folders.receiving.held import HeldResults, get_job
-from econode.exec.folders.receiving.placing import Report
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.receiving.placing import DeliveryReport
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.shipment import Shipment
 from econode.exec.formats.messages import BATCH_BYTES, STDERR, STDOUT
 from econode.exec.job import JobStatus
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.candidates import announce_limits
 from econode.exec.preparation import JobPreparer
@@ -31,7 +31,7 @@ from econode.text.wording import Message, Text, flag
 
 
 @contextmanager
-def _tell_of_interrupt(link: Link) -> Iterator[None]:
+def _tell_of_interrupt(link: NodeLink) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
@@ -41,8 +41,8 @@ def _tell_of_interrupt(link: Link) -> Iterator[None]:
 
 def run_checked(
     options: Options,
-    link: Link,
-    consent: Consent,
+    link: NodeLink,
+    consent: FolderConsent,
     status: JobStatus,
     preparer: JobPreparer,
     make_own_witness: MakeWitness | None,
@@ -69,7 +69,7 @@ def run_checked(
         link.display.announce_attended(link.job)
         checks = Checks(options, link, consent.token, recruiter)
         pair = [first, second]
-        runner = Runner(link)
+        runner = WitnessRunner(link)
         results = dict(zip(pair, runner.run_all(pair), strict=True))
         with checks.decide(task, runner, results) as verdict:
             if verdict.winner is not None:  # it also counts if the delivery fails
@@ -101,18 +101,18 @@ def refuse_held_results(shipment: Shipment, counts_missing: bool) -> None:
 def refuse_unchecked(display: Display, obstacle: Text) -> Problem:
     """The end of a job that has run nothing, since no check would be possible."""
     detail = "it could not be checked, so it has not run: " + obstacle
-    display.note_check(make_summary(Finding.UNCHECKED, display.word(detail)))
+    display.note_check(make_summary(VoteFinding.UNCHECKED, display.word(detail)))
     return Problem(
         "unchecked", detail, remedy="see `econode status`, or leave out " + flag("--check")
     )
 
 
-def _make_task(options: Options, job: str, packed_job: PackedJob, folder: Path) -> Task:
+def _make_task(options: Options, job: str, packed_job: PackedJob, folder: Path) -> WitnessTask:
     shipment = packed_job.shipment
     bids = [payload.candidate.bid for payload in packed_job.payloads]
     Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, job)
     is_device = stat.S_ISCHR(os.fstat(0).st_mode)  # nobody could see a prompt in time
-    return Task(
+    return WitnessTask(
         packed_job,
         options.argv,
         {},
@@ -128,7 +128,7 @@ def _make_task(options: Options, job: str, packed_job: PackedJob, folder: Path) 
 
 
 def _announce(
-    options: Options, link: Link, task: Task, first: SellerWitness, second: Witness
+    options: Options, link: NodeLink, task: WitnessTask, first: SellerWitness, second: Witness
 ) -> None:
     for witness in (first, second):
         if isinstance(witness, SellerWitness):
@@ -140,7 +140,7 @@ def _announce(
     )
 
 
-def _deliver(checks: Checks, task: Task, verdict: Verdict) -> Report:
+def _deliver(checks: Checks, task: WitnessTask, verdict: WitnessVerdict) -> DeliveryReport:
     remedy = "none of your own files is lost; correct that, and run the command again"
     try:
         return checks.deliver(task, verdict)
@@ -151,7 +151,7 @@ def _deliver(checks: Checks, task: Task, verdict: Verdict) -> Report:
         raise problem.reword(remedy=remedy) from None
 
 
-def _print_output(display: Display, verdict: Verdict, shows_errors: bool) -> None:
+def _print_output(display: Display, verdict: WitnessVerdict, shows_errors: bool) -> None:
     assert verdict.winner is not None
     output = verdict.results[verdict.winner].output
     for stream in (STDERR, STDOUT) if shows_errors else (STDOUT,):
@@ -162,14 +162,14 @@ def _print_output(display: Display, verdict: Verdict, shows_errors: bool) -> Non
 
 def _finish(
     options: Options,
-    link: Link,
-    consent: Consent,
+    link: NodeLink,
+    consent: FolderConsent,
     status: JobStatus,
     payloads: list[SellerPayload],
     checks: Checks,
-    task: Task,
-    verdict: Verdict,
-    report: Report,
+    task: WitnessTask,
+    verdict: WitnessVerdict,
+    report: DeliveryReport,
 ) -> int:
     display = link.display
     sentence = describe(verdict)

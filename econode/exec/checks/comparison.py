@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from econode.exec.checks import texts, timings
 from econode.exec.checks.files import FileDiffer, weigh_bytes
-from econode.exec.checks.part import Comparison, Part
+from econode.exec.checks.part import DifferingPart, PartsComparison
 from econode.exec.folders.baseline import Baseline
 from econode.exec.folders.chunking import write_file
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.folders.receiving.staging import Download
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, split_keys
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes, split_keys
 from econode.exec.formats.messages import STDOUT, Outcome
 from econode.functions.results.differences import Address
 from econode.problem import Problem
@@ -34,7 +34,7 @@ _GENERATED = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{
 
 
 @dataclass(eq=False)
-class Result:
+class WitnessResult:
     """A run that has ended. `output` has the files of its two streams, and `changes` its files.
 
     `fetch` delivers those. `release` lets its machine delete them.
@@ -42,22 +42,22 @@ class Result:
 
     outcome: Outcome
     output: Mapping[int, Path]
-    changes: list[Entry]
+    changes: list[ManifestEntry]
     download: Download
-    fetch: Callable[[Delivery], Report]
+    fetch: Callable[[Delivery], DeliveryReport]
     release: Callable[[], None]
 
 
-class Unavailable(Exception):
+class ResultUnavailable(Exception):
     """A file of this `result` cannot be had for a comparison."""
 
-    def __init__(self, result: Result, detail: str) -> None:
+    def __init__(self, result: WitnessResult, detail: str) -> None:
         super().__init__(detail)
         self.result = result
 
 
-class Comparer:
-    """Compares results that began from one `baseline`. Methods raise Unavailable or OSError.
+class CommandComparer:
+    """Compares results that began from one `baseline`. Methods raise ResultUnavailable or OSError.
 
     Only files that differ are downloaded, into `folder`.
     """
@@ -66,18 +66,18 @@ class Comparer:
         self._baseline = baseline
         self._folder = folder
         self._saved: dict[bytes, Path] = {}
-        self._known: dict[tuple[Result, Result], Comparison] = {}
+        self._known: dict[tuple[WitnessResult, WitnessResult], PartsComparison] = {}
 
-    def compare(self, first: Result, second: Result) -> Comparison:
+    def compare(self, first: WitnessResult, second: WitnessResult) -> PartsComparison:
         if (first, second) not in self._known:
             self._known[first, second] = self._compare(first, second)
         return self._known[first, second]
 
-    def _compare(self, first: Result, second: Result) -> Comparison:
-        found = Comparison()
+    def _compare(self, first: WitnessResult, second: WitnessResult) -> PartsComparison:
+        found = PartsComparison()
         codes = first.outcome.exit_code, second.outcome.exit_code
         if codes[0] != codes[1]:
-            found.parts[EXIT_CODE] = Part("the exit code", "{} against {}".format(*codes))
+            found.parts[EXIT_CODE] = DifferingPart("the exit code", "{} against {}".format(*codes))
         outputs = first.output[STDOUT], second.output[STDOUT]
         # Equal outputs are divided too, since labels are no data.
         output = texts.compare("standard output", *outputs, is_log=True)
@@ -92,21 +92,21 @@ class Comparer:
                 example = f"{os.fsdecode(our.path)!r} against {os.fsdecode(their.path)!r}"
                 likeness = timings.rate_pair(our.path, their.path)
                 is_dated = likeness is timings.Likeness.CLEAR
-                part = Part(f"the name of {name}", example, 0, bool(likeness), is_dated)
+                part = DifferingPart(f"the name of {name}", example, 0, bool(likeness), is_dated)
                 found.parts[*address, "name"] = part
             if (our.mode ^ their.mode) & stat.S_IXUSR and our.kind is their.kind:
-                found.parts[*address, "mode"] = Part(f"the mode of {name}")
+                found.parts[*address, "mode"] = DifferingPart(f"the mode of {name}")
             weight = weigh_bytes(count_bytes(either.recipe))
             if (our.kind, our.content) == (their.kind, their.content):
                 found.count_equal(weight if our.recipe else 0)
-            elif our.kind is their.kind is Kind.FILE:
+            elif our.kind is their.kind is EntryKind.FILE:
                 paths = self._save(first, our), self._save(second, their)
                 found.add((*address, "content"), FileDiffer(name).compare(*paths))
             else:
-                found.parts[address] = Part(name, _describe_kinds(our, their), weight)
+                found.parts[address] = DifferingPart(name, _describe_kinds(our, their), weight)
         return found
 
-    def _index(self, result: Result) -> dict[tuple[bytes, int], Entry]:
+    def _index(self, result: WitnessResult) -> dict[tuple[bytes, int], ManifestEntry]:
         """A run's changes by address. New paths correspond in their order, whatever their numbers
         are, since programs name a run's folder after the time."""
         counts = Counter[bytes]()
@@ -118,7 +118,7 @@ class Comparer:
             path = entry.path
             if is_version_control(path) or terms.is_dependency(path) or path in rebuilt:
                 continue
-            if self._baseline.get_start(entry.path).kind is Kind.DELETED:
+            if self._baseline.get_start(entry.path).kind is EntryKind.DELETED:
                 pattern = _GENERATED.sub(b"#", entry.path)
                 counts[pattern] += 1
                 entries[pattern, counts[pattern]] = entry
@@ -126,23 +126,23 @@ class Comparer:
                 entries[entry.path, 0] = entry
         return entries
 
-    def _save(self, result: Result, entry: Entry) -> Path:
+    def _save(self, result: WitnessResult, entry: ManifestEntry) -> Path:
         if entry.content not in self._saved:
             if (size := count_bytes(entry.content)) > shutil.disk_usage(self._folder).free // 2:
                 detail = f"a file of {size:,} bytes must be compared, and the disk is too full"
-                raise Unavailable(result, detail)
+                raise ResultUnavailable(result, detail)
             path = Path(tempfile.mkdtemp(dir=self._folder), "file")
             chunks = result.download(split_keys(entry.content))
             try:
                 write_file(bytes(path), replace(entry, mode=0o600), chunks, None)
             except Problem as problem:
-                raise Unavailable(result, problem.detail) from None
+                raise ResultUnavailable(result, problem.detail) from None
             self._saved[entry.content] = path
         return self._saved[entry.content]
 
 
-def _describe_kinds(our: Entry, their: Entry) -> str:
+def _describe_kinds(our: ManifestEntry, their: ManifestEntry) -> str:
     if our.kind is their.kind:
         return "the link's target differs"
-    words = {Kind.FILE: "a file", Kind.FOLDER: "a folder", Kind.LINK: "a link"}
+    words = {EntryKind.FILE: "a file", EntryKind.FOLDER: "a folder", EntryKind.LINK: "a link"}
     return f"{words.get(our.kind, 'nothing')} against {words.get(their.kind, 'nothing')}"

@@ -11,19 +11,19 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from econode.exec.checks.comparison import Comparer, Result
-from econode.exec.checks.part import Part
+from econode.exec.checks.comparison import CommandComparer, WitnessResult
+from econode.exec.checks.part import DifferingPart
 from econode.exec.checks.recruiter import Recruiter
-from econode.exec.checks.vote import Finding, Variation, Verdict, Vote, Witness
-from econode.exec.checks.witnesses import Runner, Task
+from econode.exec.checks.vote import Variation, VoteFinding, Witness, WitnessVerdict, WitnessVote
+from econode.exec.checks.witnesses import WitnessRunner, WitnessTask
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.folders.receiving.delivery import Delivery
 from econode.exec.folders.receiving.held import HeldResults
-from econode.exec.folders.receiving.judging import Run
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.judging import DeliveredRun
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.formats.messages import STDOUT
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.path_names import PathNames
 from econode.functions.scheduling.records import compute_check_weight
 from econode.machine.cache_folder import find_cache
@@ -56,7 +56,7 @@ def open_scratch() -> Iterator[Path]:
 class Checks:
     """The checks of one job. Thread-safe; methods raise Problem or OSError."""
 
-    def __init__(self, options: Options, link: Link, token: str, recruiter: Recruiter) -> None:
+    def __init__(self, options: Options, link: NodeLink, token: str, recruiter: Recruiter) -> None:
         self._link = link
         self._display = link.display
         self._is_for_token = bool(token)
@@ -64,22 +64,22 @@ class Checks:
         self._recruiter = recruiter
         self._variation: Variation = defaultdict(set)
         self._lock = threading.Lock()
-        self.counts = Counter[Finding]()
+        self.counts = Counter[VoteFinding]()
 
     @contextmanager
     def decide(
-        self, task: Task, runner: Runner, results: dict[Witness, Result | str]
-    ) -> Iterator[Verdict]:
+        self, task: WitnessTask, runner: WitnessRunner, results: dict[Witness, WitnessResult | str]
+    ) -> Iterator[WitnessVerdict]:
         """Yield the verdict on these first runs. Afterwards their machines may delete all runs."""
-        made = [result for result in results.values() if isinstance(result, Result)]
-        with_result = {x for x, result in results.items() if isinstance(result, Result)}
+        made = [result for result in results.values() if isinstance(result, WitnessResult)]
+        with_result = {x for x, result in results.items() if isinstance(result, WitnessResult)}
 
-        def run_more(witnesses: Sequence[Witness]) -> list[Result | str]:
+        def run_more(witnesses: Sequence[Witness]) -> list[WitnessResult | str]:
             if task.own is None and with_result.issuperset(witnesses):
                 self._display.print_status_once("they differ, so it runs again at each")
             found = runner.run_all(witnesses)
             for witness, result in zip(witnesses, found, strict=True):
-                if isinstance(result, Result):
+                if isinstance(result, WitnessResult):
                     made.append(result)
                     with_result.add(witness)
             return found
@@ -92,9 +92,9 @@ class Checks:
                 self._display.print_status(f"it also runs at {found.name}")
             return found
 
-        compare = Comparer(task.baseline, task.folder).compare
+        compare = CommandComparer(task.baseline, task.folder).compare
         try:
-            verdict = Vote(compare, run_more, recruit, self._variation).decide(results)
+            verdict = WitnessVote(compare, run_more, recruit, self._variation).decide(results)
             self._recruiter.report(self._limit(_make_report(verdict)))
             self._summarize(task, verdict)
             yield verdict
@@ -102,13 +102,13 @@ class Checks:
             for result in made:
                 result.release()
 
-    def deliver(self, task: Task, verdict: Verdict, part: str = "") -> Report:
+    def deliver(self, task: WitnessTask, verdict: WitnessVerdict, part: str = "") -> DeliveryReport:
         """Deliver the winner's files. Without a winner, hold each version with its output."""
         if verdict.winner is not None:
             return self._fetch(task, verdict, verdict.winner, part)
-        report = Report()
+        report = DeliveryReport()
         project = task.shipment.project
-        versions = list(verdict.results)[: 1 if verdict.finding is Finding.UNCHECKED else None]
+        versions = list(verdict.results)[: 1 if verdict.finding is VoteFinding.UNCHECKED else None]
         for witness in versions:
             folder = "-".join(filter(None, (part, _name_folder(verdict, witness))))
             report.add(self._fetch(task, verdict, witness, folder))
@@ -121,28 +121,30 @@ class Checks:
                 self._display.summary.check["versions"].append(f"{RESULTS_FOLDER}/{run}")
         return report
 
-    def _fetch(self, task: Task, verdict: Verdict, witness: Witness, part: str) -> Report:
+    def _fetch(
+        self, task: WitnessTask, verdict: WitnessVerdict, witness: Witness, part: str
+    ) -> DeliveryReport:
         link = self._link
         is_trusted = not witness.peer or link.make_seller(witness.peer).is_trusted()
-        run = Run(
+        run = DeliveredRun(
             link.short_id, witness.peer, is_trusted, task.baseline, part, verdict.winner is None
         )
         return verdict.results[witness].fetch(Delivery(task.shipment.project, run))
 
-    def name_versions(self, task: Task) -> str:
+    def name_versions(self, task: WitnessTask) -> str:
         """Where the unconfirmed versions are, for a message."""
         shipment = task.shipment
         names = PathNames(shipment.scope.root, shipment.scope.working_folder)
         check = self._display.summary.check or {}
         return " and ".join(names.show(os.fsencode(x)) for x in check.get("versions", ()))
 
-    def _summarize(self, task: Task, verdict: Verdict) -> None:
+    def _summarize(self, task: WitnessTask, verdict: WitnessVerdict) -> None:
         """The job's summary has its worst verdict, and the unconfirmed parts and losers of all."""
         with self._lock:
             self.counts[verdict.finding] += 1
             check = self._display.summary.check or make_summary(verdict.finding, "")
             self._display.note_check(check)
-            if verdict.finding is max(self.counts, key=list(Finding).index):
+            if verdict.finding is max(self.counts, key=list(VoteFinding).index):
                 check["verdict"] = verdict.finding.value
                 check["detail"] = make_printable(describe(verdict))
             check["checks"] += 1
@@ -156,7 +158,7 @@ class Checks:
                 for key in ("outvoted", "blamed")[: 1 + self.blames(verdict)]:
                     check[key] = sorted({*check[key], verdict.loser.peer})
 
-    def blames(self, verdict: Verdict) -> bool:
+    def blames(self, verdict: WitnessVerdict) -> bool:
         return not (verdict.excuse or self._is_for_token or self._is_for_agent)
 
     def _limit(self, report: CheckReport) -> CheckReport:
@@ -167,14 +169,14 @@ class Checks:
         return CheckReport(0, doubted=tuple(dict.fromkeys((*report.doubted, *report.blamed))))
 
 
-def make_summary(finding: Finding, detail: str) -> dict[str, Any]:
+def make_summary(finding: VoteFinding, detail: str) -> dict[str, Any]:
     """The field `check` of a job's summary, before its first check."""
     keys = "varying", "excused", "outvoted", "blamed", "versions"
     lists: dict[str, Any] = {key: [] for key in keys}
     return {"verdict": finding.value, "detail": detail, **lists, "checks": 0}
 
 
-def _make_report(verdict: Verdict) -> CheckReport:
+def _make_report(verdict: WitnessVerdict) -> CheckReport:
     sellers = {x: result for x, result in verdict.results.items() if x.peer}
     doubted = tuple(witness.peer for witness in verdict.doubted if witness.peer)
     if verdict.winner is None:
@@ -187,50 +189,50 @@ def _make_report(verdict: Verdict) -> CheckReport:
     return CheckReport(0, passed, doubted, () if verdict.excuse else losers)
 
 
-def _name_folder(verdict: Verdict, witness: Witness) -> str:
+def _name_folder(verdict: WitnessVerdict, witness: Witness) -> str:
     word = re.sub(r"[^\w.-]+", "-", witness.name).strip("-.")
     return f"{list(verdict.results).index(witness) + 1}-{word}"
 
 
-def _name_parts(parts: Sequence[Part]) -> list[str]:
+def _name_parts(parts: Sequence[DifferingPart]) -> list[str]:
     return list(dict.fromkeys(part.name for part in parts))
 
 
-def _list_parts(parts: Sequence[Part]) -> str:
+def _list_parts(parts: Sequence[DifferingPart]) -> str:
     names = _name_parts(parts)
     more = len(names) - _NAMED_PARTS_MAX
     return ", ".join(names[:_NAMED_PARTS_MAX]) + (f" and {more:,} more" if more > 0 else "")
 
 
-def _describe_excused(verdict: Verdict) -> str:
+def _describe_excused(verdict: WitnessVerdict) -> str:
     times = _list_parts([part for part in verdict.excused if part.looks_like_time])
     packaging = _list_parts([part for part in verdict.excused if not part.looks_like_time])
     phrases = packaging, times and f"what looks like a timing or a date: {times}"
     return ", and ".join(filter(None, phrases))
 
 
-def _describe_unconfirmed(verdict: Verdict) -> str:
+def _describe_unconfirmed(verdict: WitnessVerdict) -> str:
     varying = _list_parts(verdict.varying)
     phrases = varying and f"what varies from run to run: {varying}", _describe_excused(verdict)
     return "; and from ".join(filter(None, phrases))
 
 
-def _describe_difference(verdict: Verdict) -> str:
+def _describe_difference(verdict: WitnessVerdict) -> str:
     if (part := verdict.difference) is None:
         return "no two owners agree"
     return f"first in {part.name}" + (f" ({part.example})" if part.example else "")
 
 
-def describe(verdict: Verdict) -> str:
+def describe(verdict: WitnessVerdict) -> str:
     """One sentence about a verdict."""
     sides = " and ".join(witness.name for witness in verdict.sides)
     unconfirmed = _describe_unconfirmed(verdict)
     match verdict.finding:
-        case Finding.AGREE:
+        case VoteFinding.AGREE:
             return f"{sides} agree"
-        case Finding.AGREE_IN_PART:
+        case VoteFinding.AGREE_IN_PART:
             return f"{sides} agree, apart from {unconfirmed}"
-        case Finding.OUTVOTED:
+        case VoteFinding.OUTVOTED:
             assert verdict.loser is not None
             others = " and ".join(x.name for x in verdict.results if x is not verdict.loser)
             line = (
@@ -239,12 +241,12 @@ def describe(verdict: Verdict) -> str:
             )
             line += f". Nobody is blamed, since {verdict.excuse}" if verdict.excuse else ""
             return line + (f". The others agree apart from {unconfirmed}" if unconfirmed else "")
-        case Finding.DIFFER:
+        case VoteFinding.DIFFER:
             why = "and nobody can tell why"
             if verdict.difference is not None and verdict.difference.looks_like_time:
                 why = "which looks like a timing or a date, but may be a result"
             line = f"{sides} differ, {_describe_difference(verdict)}, {why}"
             return f"{line}; {verdict.obstacle}" if verdict.obstacle else line
-        case Finding.UNCHECKED:
+        case VoteFinding.UNCHECKED:
             parts = f": {_list_parts(verdict.varying)}" if verdict.varying else ""
             return f"it could not be checked, since {verdict.obstacle}{parts}"

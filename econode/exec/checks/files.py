@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from econode.exec.checks import binaries, texts, timings
-from econode.exec.checks.part import PARTS_MAX, TOLERANCE, Comparison, Part
-from econode.functions.results.archives import Blob, Member
+from econode.exec.checks.part import PARTS_MAX, TOLERANCE, DifferingPart, PartsComparison
+from econode.functions.results.archives import Blob, UnpackedMember
 from econode.functions.results.differences import UNPACKED_BYTES_MAX, Address, Differ, are_equal
 
 _ARCHIVE_DEPTH_MAX = 3
@@ -30,23 +30,27 @@ class FileDiffer(Differ):
         super().__init__(TOLERANCE, is_first_own=True)
         self._names = [name]
         """That of the file, and of each member that is being compared within it."""
-        self._parts: dict[Address, Part] = {}
+        self._parts: dict[Address, DifferingPart] = {}
         self._size = 0
         self._equal_weight = 0
         self._has_equal_text = False
 
-    def compare(self, first: Path, second: Path) -> Comparison:
+    def compare(self, first: Path, second: Path) -> PartsComparison:
         self._size = first.stat().st_size
-        whole = Part(self._names[0], weight=weigh_bytes(self._size))
+        whole = DifferingPart(self._names[0], weight=weigh_bytes(self._size))
         parts = {}
         for found in self._compare_blobs((), first, second, is_data=True):
             default = whole
             if found[-1:] == ("packaging",):
-                default = Part(f"the packaging of {self._names[-1]}", weight=0, is_incidental=True)
+                default = DifferingPart(
+                    f"the packaging of {self._names[-1]}", weight=0, is_incidental=True
+                )
             parts[found] = self._parts.pop(found, default)
             if len(parts) > PARTS_MAX:
-                return Comparison({(): whole._replace(example=next(iter(parts.values())).example)})
-        return Comparison(parts, self._equal_weight, self._has_equal_text)
+                return PartsComparison(
+                    {(): whole._replace(example=next(iter(parts.values())).example)}
+                )
+        return PartsComparison(parts, self._equal_weight, self._has_equal_text)
 
     def _compare_blobs(
         self, address: Address, first: Blob, second: Blob, is_data: bool
@@ -62,13 +66,13 @@ class FileDiffer(Differ):
         if divided is not None:
             yield from self._take(address, divided)
             return
-        self._parts[address] = Part(name, weight=weigh_bytes(first.stat().st_size))
+        self._parts[address] = DifferingPart(name, weight=weigh_bytes(first.stat().st_size))
         if len(self._names) > _ARCHIVE_DEPTH_MAX:
             yield address
         else:
             yield from self._compare_archives(address, first, second)
 
-    def _take(self, address: Address, divided: Comparison) -> Iterator[Address]:
+    def _take(self, address: Address, divided: PartsComparison) -> Iterator[Address]:
         self._equal_weight += divided.equal_weight
         self._has_equal_text |= divided.has_equal_text
         for inner, part in divided.parts.items():
@@ -76,7 +80,7 @@ class FileDiffer(Differ):
             yield (*address, *inner)
 
     def _compare_members(
-        self, address: Address, ours: list[Member], theirs: list[Member]
+        self, address: Address, ours: list[UnpackedMember], theirs: list[UnpackedMember]
     ) -> Iterator[Address]:
         tensors = binaries.list_tensor_types(ours)
         outer = self._names[-1]

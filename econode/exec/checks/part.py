@@ -15,7 +15,7 @@ LENGTH = "number of lines"
 """Ends the address of a text's length. The rest of that address is the text's."""
 
 
-class Part(NamedTuple):
+class DifferingPart(NamedTuple):
     """A part that differs between two results. Its texts may be a stranger's.
 
     `name` says where it is, and `example` shows both versions if they are short. `weight` is about
@@ -33,16 +33,16 @@ class Part(NamedTuple):
     is_slight: bool = False
     alias: Address = ()
 
-    def move_into(self, outer: Address) -> "Part":
+    def move_into(self, outer: Address) -> "DifferingPart":
         """This part, as seen from the result or the archive that has its file at `outer`."""
         return self._replace(alias=(*outer, *self.alias)) if self.alias else self
 
 
-Parts = dict[Address, Part]
+Parts = dict[Address, DifferingPart]
 
 
 @dataclass
-class Comparison:
+class PartsComparison:
     """The parts that differ, by address, and the weight of the data that is equal.
 
     Words without digits weigh nothing, but a whole equal line sets `has_equal_text`.
@@ -52,7 +52,7 @@ class Comparison:
     equal_weight: int = 0
     has_equal_text: bool = False
 
-    def add(self, outer: Address, inner: "Comparison") -> None:
+    def add(self, outer: Address, inner: "PartsComparison") -> None:
         self.parts |= {(*outer, *x): part.move_into(outer) for x, part in inner.parts.items()}
         self.count_equal(inner.equal_weight)
         self.has_equal_text |= inner.has_equal_text

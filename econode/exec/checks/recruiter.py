@@ -8,15 +8,15 @@ from dataclasses import replace
 
 from econode.exec import routes
 from econode.exec.checks.vote import Witness
-from econode.exec.checks.witnesses import SellerWitness, Task
+from econode.exec.checks.witnesses import SellerWitness, WitnessTask
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.display import YES
-from econode.exec.folders.history import History
-from econode.exec.folders.sending.consent import Consent, note_sellers
-from econode.exec.link import Link
+from econode.exec.folders.history import ProjectHistory
+from econode.exec.folders.sending.consent import FolderConsent, note_sellers
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import PackedJob, SellerPayload
-from econode.exec.place.auction import Auction, Ties
+from econode.exec.place.auction import BidCollector, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.preparation import JobPreparer
 from econode.problem import Problem
@@ -24,7 +24,7 @@ from econode.schemas.commands import CheckReport, CommandBid, SellerStanding
 from econode.text.peer_names import format_peer_name
 from econode.text.wording import Message, Text, flag, join
 
-MakeWitness = Callable[[Options, Task], Witness]
+MakeWitness = Callable[[Options, WitnessTask], Witness]
 """Makes a witness of the user's own machine. Raises Problem if that cannot be one."""
 _OWN_TOPIC = "checks here"
 _BIDS_SECONDS = 2.0
@@ -41,8 +41,8 @@ class Recruiter:
     def __init__(
         self,
         options: Options,
-        link: Link,
-        consent: Consent,
+        link: NodeLink,
+        consent: FolderConsent,
         preparer: JobPreparer,
         program: str,
         make_own_witness: MakeWitness | None,
@@ -55,7 +55,7 @@ class Recruiter:
         self._make_own_witness = make_own_witness
         if "," not in (options.on or "") and options.interface is not Interface.MCP:
             options = replace(options, on=None)
-        self._auction = Auction(options, link, program)
+        self._auction = BidCollector(options, link, program)
         self._ties = Ties(consent.list_sellers())
         self._bids = self._auction.rank(self._ties).bids
         self._asked_s = time.monotonic()
@@ -80,7 +80,7 @@ class Recruiter:
         return self.standings[peer].owner if peer in self.standings else peer
 
     def make_witness(
-        self, task: Task, payload: SellerPayload, shows_errors: bool = False
+        self, task: WitnessTask, payload: SellerPayload, shows_errors: bool = False
     ) -> SellerWitness:
         owner = self.get_owner(payload.candidate.peer)
         return SellerWitness(
@@ -114,7 +114,7 @@ class Recruiter:
         return self._bids
 
     def recruit(
-        self, task: Task, voting: Sequence[Witness], failed: Sequence[Witness] = ()
+        self, task: WitnessTask, voting: Sequence[Witness], failed: Sequence[Witness] = ()
     ) -> Witness | Message:
         """A further witness, or the reason why there is none."""
         peers, others = ([witness.peer for witness in each] for each in (voting, failed))
@@ -151,7 +151,7 @@ class Recruiter:
         because = " (" + join("; ", reasons) + ")" if reasons else ""
         return "no second owner's machine can run it" + because
 
-    def _recruit_own(self, task: Task) -> Witness:
+    def _recruit_own(self, task: WitnessTask) -> Witness:
         if self._token:
             raise _refuse("this machine never checks for a token")
         if self._make_own_witness is None:
@@ -165,7 +165,7 @@ class Recruiter:
             )
         return witness
 
-    def _agrees_to_run_here(self, history: History) -> bool:
+    def _agrees_to_run_here(self, history: ProjectHistory) -> bool:
         if self._options.is_confirmed or history.get(_OWN_TOPIC) is not None:
             return True
         line = (

@@ -11,8 +11,8 @@ from functools import partial
 from pathlib import Path
 
 from econode.exec.checks import timings
-from econode.exec.checks.part import LENGTH, PARTS_MAX, TOLERANCE, Comparison, Part
-from econode.exec.checks.timings import WORD_BYTES_MAX, Likeness, Line
+from econode.exec.checks.part import LENGTH, PARTS_MAX, TOLERANCE, DifferingPart, PartsComparison
+from econode.exec.checks.timings import WORD_BYTES_MAX, Likeness, WordLine
 from econode.functions.results.differences import Address
 from econode.text.words import DIGIT, SEPARATORS, TEXT_BYTES_MAX, is_text
 from econode.values.closeness import compare_numbers
@@ -28,7 +28,7 @@ _Numbered = tuple[int, bytes]
 """A line with its number."""
 
 
-def compare(name: str, first: Path, second: Path, is_log: bool) -> Comparison | None:
+def compare(name: str, first: Path, second: Path, is_log: bool) -> PartsComparison | None:
     """None unless both files are text. Only a log has incidental parts. Raises OSError."""
     if not (_begins_as_text(first) and _begins_as_text(second)):
         return None
@@ -44,10 +44,10 @@ class _TextDiffer:
         self._is_log = is_log
         self._has_shapes = max(path.stat().st_size for path in self._paths) <= _SHAPED_BYTES_MAX
         self._header = next(_read(first), b"")
-        self._headings = [] if _NUMBER.search(self._header) else Line(self._header).words
-        self._found = Comparison()
+        self._headings = [] if _NUMBER.search(self._header) else WordLine(self._header).words
+        self._found = PartsComparison()
 
-    def compare(self) -> Comparison:
+    def compare(self) -> PartsComparison:
         ours, theirs = (sum(1 for _ in _read(path)) for path in self._paths)
         if ours == theirs:
             self._compare_in_step(ours)
@@ -56,13 +56,17 @@ class _TextDiffer:
                 self._compare_by_shape()
             else:
                 self._compare_ends(ours)
-            length = Part(f"the number of lines of {self._name}", f"{ours} against {theirs}", 0)
+            length = DifferingPart(
+                f"the number of lines of {self._name}", f"{ours} against {theirs}", 0
+            )
             self._found.parts[LENGTH,] = length
         if len(self._found.parts) <= PARTS_MAX:
             return self._found
         part = next(iter(self._found.parts.values()))
         weight = self._found.equal_weight + len(self._found.parts)
-        return Comparison({(): Part(self._name, f"in {part.name}, {part.example}", weight)})
+        return PartsComparison(
+            {(): DifferingPart(self._name, f"in {part.name}, {part.example}", weight)}
+        )
 
     def _compare_in_step(self, count: int) -> None:
         """Compare texts of one length. A repeat may have another, so parts get an alias."""
@@ -98,7 +102,7 @@ class _TextDiffer:
             sorted((x, shape) for shape in steady for x, _ in y[shape]) for y in (ours, theirs)
         )
         if any(our != their for (_, our), (_, their) in zip(*orders, strict=True)):
-            self._found.parts["order",] = Part(f"the order of the lines of {self._name}")
+            self._found.parts["order",] = DifferingPart(f"the order of the lines of {self._name}")
 
     def _compare_unequal(
         self, shape: bytes, ours: Sequence[_Numbered], theirs: Sequence[_Numbered]
@@ -108,7 +112,7 @@ class _TextDiffer:
         fewer, more = sorted((ours, theirs), key=len)
         name = f"the lines like {_quote(more[0][1].strip())} in {self._name}"
         weight = sum(max(1, len(_NUMBER.findall(line))) for _, line in more[len(fewer) :])
-        surplus = Part(name, f"{len(ours)} against {len(theirs)} such lines", weight)
+        surplus = DifferingPart(name, f"{len(ours)} against {len(theirs)} such lines", weight)
         if not fewer:
             parts["shape", shape] = surplus._replace(alias=("shape", shape, "count"))
             return
@@ -119,7 +123,7 @@ class _TextDiffer:
         for (number, our), (_, their) in zip(ours[:-1], theirs[:-1], strict=False):
             for inner, part in self._compare_lines(number, our, their):
                 weights[inner] += part.weight
-                column = Part(name, part.example, weights[inner], part.looks_like_time)
+                column = DifferingPart(name, part.example, weights[inner], part.looks_like_time)
                 parts["shape", shape, "earlier", *inner] = column
         parts["shape", shape, "count"] = surplus
         # The number of these lines may be the result, so the equal ones confirm nothing.
@@ -131,11 +135,13 @@ class _TextDiffer:
         for inner, part in self._compare_lines(count, ours, theirs):
             self._found.parts["end", *inner] = part
         weight = sum(max(1, len(_NUMBER.findall(line))) for line in _read(self._paths[0]))
-        self._found.parts["line",] = Part(f"all but the last line of {self._name}", "", weight)
+        self._found.parts["line",] = DifferingPart(
+            f"all but the last line of {self._name}", "", weight
+        )
 
     def _compare_lines(
         self, number: int, ours: bytes, theirs: bytes
-    ) -> Iterator[tuple[Address, Part]]:
+    ) -> Iterator[tuple[Address, DifferingPart]]:
         """Padding counts only if all words are equal, since it often follows a number's width."""
         found = self._found
         if ours == theirs:
@@ -146,9 +152,9 @@ class _TextDiffer:
             found.note_equal_line(data)
             return
         name = f"line {number} of {self._name}"
-        line, other = Line(ours), Line(theirs)
+        line, other = WordLine(ours), WordLine(theirs)
         if line.words == other.words or _outline(ours) != _outline(theirs):
-            yield (), Part(name, _show(ours, theirs), max(1, len(_NUMBER.findall(ours))))
+            yield (), DifferingPart(name, _show(ours, theirs), max(1, len(_NUMBER.findall(ours))))
             return
         headings = self._headings if len(self._headings) == len(line.words) else ()
         is_log = self._is_log and not timings.is_record(self._header, ours)
@@ -165,7 +171,7 @@ class _TextDiffer:
             is_whole = max(len(our), len(their)) <= WORD_BYTES_MAX
             is_incidental = is_log and is_whole and likeness is Likeness.CLEAR
             if gap:
-                part = Part(name, _show(our, their), 1, bool(likeness), is_incidental)
+                part = DifferingPart(name, _show(our, their), 1, bool(likeness), is_incidental)
                 yield ((len(line.words), index),), part._replace(is_slight=gap <= TOLERANCE)
             else:
                 found.count_equal(not is_incidental)

@@ -70,7 +70,7 @@ def rate_pair(ours: bytes, theirs: bytes) -> Likeness:
     return Likeness.CLEAR if _TIME.sub(b"", ours) == _TIME.sub(b"", theirs) else Likeness.VAGUE
 
 
-class Line:
+class WordLine:
     """The words of a line, each with the punctuation that follows it."""
 
     def __init__(self, text: bytes) -> None:

@@ -18,12 +18,12 @@ from enum import StrEnum
 from itertools import combinations, permutations
 from typing import Protocol
 
-from econode.exec.checks.comparison import EXIT_CODE, Result, Unavailable
+from econode.exec.checks.comparison import EXIT_CODE, ResultUnavailable, WitnessResult
 from econode.exec.checks.part import (
     LENGTH,
-    Comparison,
-    Part,
+    DifferingPart,
     Parts,
+    PartsComparison,
     drop_covered,
     list_addresses,
     select_covered,
@@ -42,7 +42,7 @@ Variation = defaultdict[str, set[Address]]
 """For each witness's PeerId: the addresses at which its own runs have differed, for any input."""
 
 
-class Finding(StrEnum):
+class VoteFinding(StrEnum):
     """From the best to the worst. The values are shown to programs."""
 
     AGREE = "agree"
@@ -59,7 +59,7 @@ class Witness(Protocol):
     name: str
     owner: str
 
-    def run(self) -> Result:
+    def run(self) -> WitnessResult:
         """Run the command once more. Raises Problem or OSError."""
 
     def cancel(self) -> None:
@@ -67,7 +67,7 @@ class Witness(Protocol):
 
 
 @dataclass
-class Verdict:
+class WitnessVerdict:
     """The first result of each witness, and what follows from them.
 
     The `winner`'s result is delivered. Without one, `obstacle` may say what was missing.
@@ -76,12 +76,12 @@ class Verdict:
     The `varying` parts have differed between repeats. The `excused` ones are merely incidental.
     """
 
-    finding: Finding
-    results: dict[Witness, Result]
+    finding: VoteFinding
+    results: dict[Witness, WitnessResult]
     winner: Witness | None = None
-    varying: list[Part] = field(default_factory=list)
-    excused: list[Part] = field(default_factory=list)
-    difference: Part | None = None
+    varying: list[DifferingPart] = field(default_factory=list)
+    excused: list[DifferingPart] = field(default_factory=list)
+    difference: DifferingPart | None = None
     sides: Sequence[Witness] = ()
     loser: Witness | None = None
     excuse: str = ""
@@ -93,11 +93,11 @@ def _weigh(parts: Parts) -> int:
     return sum(part.weight for part in parts.values() if not part.is_incidental)
 
 
-def _choose_example(parts: Parts) -> Part | None:
+def _choose_example(parts: Parts) -> DifferingPart | None:
     return min(parts.values(), key=lambda part: part.looks_like_time, default=None)
 
 
-class Vote:
+class WitnessVote:
     """Decides on one command, or on one input of a sweep. `variation` may be shared among those.
 
     `run_all` runs the command once at each of some witnesses, and gives a result or the reason for
@@ -107,8 +107,8 @@ class Vote:
 
     def __init__(
         self,
-        compare: Callable[[Result, Result], Comparison],
-        run_all: Callable[[Sequence[Witness]], Sequence[Result | str]],
+        compare: Callable[[WitnessResult, WitnessResult], PartsComparison],
+        run_all: Callable[[Sequence[Witness]], Sequence[WitnessResult | str]],
         recruit: Callable[[Sequence[Witness], Sequence[Witness]], Witness | str],
         variation: Variation,
     ) -> None:
@@ -116,14 +116,14 @@ class Vote:
         self._run_all = run_all
         self._recruit = recruit
         self._variation = variation
-        self._runs: dict[Witness, list[Result]] = {}
+        self._runs: dict[Witness, list[WitnessResult]] = {}
         self._varied = defaultdict[Witness, Parts](dict)
         """The parts in which each witness's runs of this command have differed."""
         self._failed: list[Witness] = []
         """Those that could not run the command, or could not repeat it."""
         self._obstacle = ""
 
-    def decide(self, results: dict[Witness, Result | str]) -> Verdict:
+    def decide(self, results: dict[Witness, WitnessResult | str]) -> WitnessVerdict:
         """Begin with the first runs of one or two witnesses. Raises Problem or OSError."""
         for witness, result in results.items():
             self._note(witness, result)
@@ -131,7 +131,7 @@ class Vote:
         while True:
             try:
                 verdict = self._gather_and_judge()
-            except Unavailable as error:
+            except ResultUnavailable as error:
                 witness = next(x for x, runs in self._runs.items() if error.result in runs)
                 del self._runs[witness]
                 withholding.append(witness)
@@ -140,9 +140,9 @@ class Vote:
                 verdict.doubted += withholding
                 return verdict
 
-    def _gather_and_judge(self) -> Verdict:
+    def _gather_and_judge(self) -> WitnessVerdict:
         if not (self._runs and self._add_witnesses(2)):
-            return self._make_verdict(Finding.UNCHECKED)
+            return self._make_verdict(VoteFinding.UNCHECKED)
         first, second, *_ = self._runs
         if self._is_disputed():
             self._repeat(_RUNS_MIN)
@@ -160,7 +160,7 @@ class Vote:
 
     # --- gathering evidence -----------------------------------------------------------------------
 
-    def _note(self, witness: Witness, result: Result | str) -> None:
+    def _note(self, witness: Witness, result: WitnessResult | str) -> None:
         if isinstance(result, str):
             self._failed.append(witness)
             self._obstacle = result
@@ -270,7 +270,7 @@ class Vote:
         from_both = select_covered(self._list_unexcused(loser, winner), from_third)
         return drop_covered(from_both, between)
 
-    def _judge(self) -> Verdict:
+    def _judge(self) -> WitnessVerdict:
         witnesses = list(self._runs)
         first, second = witnesses[:2]
         for winner, third, loser in permutations(witnesses, 3):
@@ -279,7 +279,7 @@ class Vote:
             ):
                 verdict = self._accept(winner, third)
                 if verdict.winner is not None:
-                    verdict.finding = Finding.OUTVOTED
+                    verdict.finding = VoteFinding.OUTVOTED
                     verdict.loser = loser
                     verdict.doubted = [loser]
                     verdict.difference = _choose_example(lost)
@@ -292,14 +292,14 @@ class Vote:
             return self._accept(*min(confirmed, key=lambda x: len(self._list_differences(*x))))
         if self._varies_throughout(first, second):
             return self._accept(first, second)
-        verdict = self._make_verdict(Finding.DIFFER)
+        verdict = self._make_verdict(VoteFinding.DIFFER)
         parts = self._list_unexcused(first, second) | self._list_unexcused(second, first)
         verdict.difference = _choose_example(parts or self._list_disputed(first, second))
         verdict.sides = first, second
         verdict.doubted = witnesses
         return verdict
 
-    def _accept(self, winner: Witness, other: Witness) -> Verdict:
+    def _accept(self, winner: Witness, other: Witness) -> WitnessVerdict:
         # A part that the repeats saw vary is named even if these two results happen to share it.
         seen = self._varied[winner] | self._varied[other]
         differing = self._list_differences(winner, other)
@@ -308,10 +308,10 @@ class Vote:
         steady = drop_covered(differing, varied).values()
         if self._varies_throughout(winner, other):
             self._obstacle = "the result varies throughout"
-            verdict = self._make_verdict(Finding.UNCHECKED)
+            verdict = self._make_verdict(VoteFinding.UNCHECKED)
         else:
             verdict = self._make_verdict(
-                Finding.AGREE_IN_PART if seen or differing else Finding.AGREE
+                VoteFinding.AGREE_IN_PART if seen or differing else VoteFinding.AGREE
             )
             verdict.excused = list(steady)
             verdict.winner = winner
@@ -319,9 +319,9 @@ class Vote:
         verdict.varying = varying
         return verdict
 
-    def _make_verdict(self, finding: Finding) -> Verdict:
+    def _make_verdict(self, finding: VoteFinding) -> WitnessVerdict:
         results = {witness: runs[0] for witness, runs in self._runs.items()}
-        return Verdict(finding, results, obstacle=self._obstacle)
+        return WitnessVerdict(finding, results, obstacle=self._obstacle)
 
     def _find_excuse(self, loser: Witness, lost: Parts) -> str:
         """The reason not to blame the loser, such as another processor; empty if there is none."""

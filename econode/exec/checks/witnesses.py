@@ -17,12 +17,12 @@ from pathlib import Path
 import msgspec
 
 from econode.exec import routes, transfer
-from econode.exec.checks.comparison import Result
+from econode.exec.checks.comparison import WitnessResult
 from econode.exec.checks.vote import Witness
 from econode.exec.describe.options import Options
 from econode.exec.folders.baseline import Baseline
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.formats.manifest import Entry
+from econode.exec.formats.manifest import ManifestEntry
 from econode.exec.formats.messages import (
     BATCH_BYTES,
     STDERR,
@@ -32,7 +32,7 @@ from econode.exec.formats.messages import (
     Order,
     Outcome,
 )
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.award import LATE_SECONDS, is_late
 from econode.exec.run.project_site import order_payload
@@ -48,7 +48,7 @@ _FREE_BYTES_MIN = 256 << 20
 class _Lateness:
     """Confirms that a witness is late: it also seems so while the buyer's own line is down."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: NodeLink) -> None:
         self._link = link
         self._looked_s = -inf
         self._was_online = False
@@ -94,7 +94,7 @@ class SharedInput:
 
 
 @dataclass(frozen=True)
-class Task:
+class WitnessTask:
     """The command and the files that each witness runs.
 
     A run sees the `common` entries, and in a sweep also its input's `own`.
@@ -103,9 +103,9 @@ class Task:
     packed_job: PackedJob
     argv: Sequence[str]
     variables: Mapping[str, str]
-    common: Mapping[bytes, Entry]
-    own: Mapping[bytes, Entry] | None
-    open_chunks: Callable[[Collection[Entry]], transfer.ChunkSource]
+    common: Mapping[bytes, ManifestEntry]
+    own: Mapping[bytes, ManifestEntry] | None
+    open_chunks: Callable[[Collection[ManifestEntry]], transfer.ChunkSource]
     baseline: Baseline
     cores: int
     folder: Path
@@ -126,12 +126,14 @@ def make_output(folder: Path) -> dict[int, Path]:
     return output
 
 
-def collect_result(command: RemoteCommand, outcome: Outcome, output: Mapping[int, Path]) -> Result:
+def collect_result(
+    command: RemoteCommand, outcome: Outcome, output: Mapping[int, Path]
+) -> WitnessResult:
     """List the changes of a run that has an exit code. Raises Problem."""
     display = command.seller.link.display
     # Asked twice, a seller could name other files for the delivery than for the comparison.
     outcome = msgspec.structs.replace(outcome, changes=command.find_changes(outcome))
-    return Result(
+    return WitnessResult(
         outcome,
         output,
         command.list_changes(outcome),
@@ -148,7 +150,7 @@ class SellerWitness:
         self,
         options: Options,
         uploader: Uploader,
-        task: Task,
+        task: WitnessTask,
         payload: SellerPayload,
         owner: str,
         shows_errors: bool,
@@ -200,7 +202,7 @@ class SellerWitness:
         if self._command is not None:
             self._command.cancel()
 
-    def run(self) -> Result:
+    def run(self) -> WitnessResult:
         order = self.send_files()
         display = self.seller.link.display
         command = self._command = RemoteCommand(self.seller)
@@ -249,19 +251,19 @@ def _feed(command: RemoteCommand, stdin: SharedInput) -> None:
         command.cancel()
 
 
-class Runner:
+class WitnessRunner:
     """Runs one task at several witnesses at once, and gives up one that is far behind."""
 
-    def __init__(self, link: Link, longest_s: float | None = None) -> None:
+    def __init__(self, link: NodeLink, longest_s: float | None = None) -> None:
         self._link = link
         self._longest_s = longest_s
         """The longest time that a finished run has taken."""
 
-    def run_all(self, witnesses: Sequence[Witness]) -> list[Result | str]:
+    def run_all(self, witnesses: Sequence[Witness]) -> list[WitnessResult | str]:
         """Each witness's result, or the reason why it has none. Raises OSError."""
         began_s = time.monotonic()
 
-        def run(witness: Witness, future: "Future[Result | str]") -> None:
+        def run(witness: Witness, future: "Future[WitnessResult | str]") -> None:
             try:
                 result = witness.run()
                 self._longest_s = max(self._longest_s or 0, time.monotonic() - began_s)
@@ -271,7 +273,7 @@ class Runner:
             except BaseException as error:  # the caller raises it
                 future.set_exception(error)
 
-        futures = {witness: Future[Result | str]() for witness in witnesses}
+        futures = {witness: Future[WitnessResult | str]() for witness in witnesses}
         for pair in futures.items():
             start_thread(run, *pair)
         lateness = _Lateness(self._link)
@@ -283,7 +285,7 @@ class Runner:
         return [_take_result(*pair) for pair in futures.items()]
 
 
-def _take_result(witness: Witness, future: "Future[Result | str]") -> Result | str:
+def _take_result(witness: Witness, future: "Future[WitnessResult | str]") -> WitnessResult | str:
     if future.done():
         return future.result()
     witness.cancel()

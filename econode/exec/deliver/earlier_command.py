@@ -9,7 +9,7 @@ from econode.exec.display import shorten
 from econode.exec.folders.history import locate_history
 from econode.exec.folders.project import Project
 from econode.exec.formats.messages import OFFSET_PAST_LOG_END
-from econode.exec.link import Link, get_token
+from econode.exec.link import NodeLink, get_token
 from econode.exec.place.system_answers import explain_detached_failure
 from econode.exec.place.vetting import vet_release
 from econode.exec.routes import SHOW, SWEEP
@@ -25,7 +25,7 @@ from econode.text.wording import Text, flag
 _END_SECONDS = 5.0
 
 
-def find_command(link: Link, job: JobShown) -> RemoteCommand:
+def find_command(link: NodeLink, job: JobShown) -> RemoteCommand:
     """The job's command, once its seller has responded."""
     if job.command is None:
         detail = f"job {shorten(job.id)} has no log or files at a partner; "
@@ -54,7 +54,7 @@ def find_command(link: Link, job: JobShown) -> RemoteCommand:
         job = await_end(link, job, timeout_s=0.1)
 
 
-def find_running(link: Link, job: JobShown) -> RemoteCommand:
+def find_running(link: NodeLink, job: JobShown) -> RemoteCommand:
     """The job's command, if it can have a shell or a port. A waiting one will have."""
     if job.command is None or job.state != "running":
         detail = f"job {shorten(job.id)} is no single command"
@@ -69,12 +69,12 @@ def find_running(link: Link, job: JobShown) -> RemoteCommand:
     return command
 
 
-def _describe_end(link: Link, job: JobShown) -> str:
+def _describe_end(link: NodeLink, job: JobShown) -> str:
     reason = job.reason or ("it was cancelled" if job.state == "cancelled" else "")
     return f"job {shorten(job.id)} has ended: {link.name_peers_in(reason)}".removesuffix(": ")
 
 
-def explain_end(link: Link, prefix: str, sellers_reason: Text) -> Problem:
+def explain_end(link: NodeLink, prefix: str, sellers_reason: Text) -> Problem:
     """Why a job takes no more steps. Only the buyer's node knows of a budget or a cancellation."""
     reason = sellers_reason
     with suppress(Problem):
@@ -89,13 +89,13 @@ def is_sweep(job: JobShown) -> bool:
     return job.detached and job.command is None
 
 
-def find_root(link: Link, prefix: str) -> str:
+def find_root(link: NodeLink, prefix: str) -> str:
     """The folder in which this user began a job. Raises Problem."""
     with closing(open_known_project(link, link.call(SHOW, prefix=prefix))) as project:
         return project.folder
 
 
-def open_known_project(link: Link, job: JobShown) -> Project:
+def open_known_project(link: NodeLink, job: JobShown) -> Project:
     if (project := find_project(link, job)) is None:
         detail = "the job's folder is gone, or this user has no record of it"
         remedy = f"in the right folder, run: econode job fetch {shorten(job.id)}"
@@ -103,7 +103,7 @@ def open_known_project(link: Link, job: JobShown) -> Project:
     return project
 
 
-def find_project(link: Link, job: JobShown) -> Project | None:
+def find_project(link: NodeLink, job: JobShown) -> Project | None:
     """The project in which this user began the job.
 
     Any token that may trade can name a job's folder, so the user's own record must confirm it.
@@ -121,7 +121,7 @@ def find_project(link: Link, job: JobShown) -> Project | None:
     return None
 
 
-def advise_system(link: Link, job: JobShown) -> None:
+def advise_system(link: NodeLink, job: JobShown) -> None:
     """Name `--system` if a job that has failed was detached in its seller's system."""
     if job.detached and (project := find_project(link, job)):
         with closing(project):

@@ -8,14 +8,14 @@ from econode.exec.describe.options import Options
 from econode.exec.display import Display, describe_cost
 from econode.exec.folders.baseline import load_baseline, note_delivered
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.judging import DeliveredRun
 from econode.exec.folders.receiving.staging import Staging
-from econode.exec.folders.sending.consent import Consent
-from econode.exec.link import Link
+from econode.exec.folders.sending.consent import FolderConsent
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.routes import SHOW
 from econode.exec.run.foreground import Ending
-from econode.exec.run.purchase import Purchase
+from econode.exec.run.purchase import CommandPurchase
 from econode.problem import Problem
 
 INTERRUPTED_EXIT_CODE = 128 + signal.SIGINT
@@ -23,9 +23,9 @@ INTERRUPTED_EXIT_CODE = 128 + signal.SIGINT
 
 def deliver(
     options: Options,
-    link: Link,
-    consent: Consent,
-    purchase: Purchase,
+    link: NodeLink,
+    consent: FolderConsent,
+    purchase: CommandPurchase,
     ending: Ending,
     staging: Staging,
 ) -> int:
@@ -37,7 +37,9 @@ def deliver(
         baseline = shipment.baseline
         if purchase.order.idle_s:  # its steps have moved the baseline
             baseline = load_baseline(history, link.short_id)
-        run = Run(link.short_id, command.seller.peer, command.seller.is_trusted(), baseline)
+        run = DeliveredRun(
+            link.short_id, command.seller.peer, command.seller.is_trusted(), baseline
+        )
         report = command.fetch(outcome, Delivery(shipment.project, run, staging), display)
     note_delivered(history, link.short_id)
     state = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
@@ -56,7 +58,11 @@ def deliver(
 
 
 def _explain_failure(
-    options: Options, display: Display, consent: Consent, payload: SellerPayload, output: bytes
+    options: Options,
+    display: Display,
+    consent: FolderConsent,
+    payload: SellerPayload,
+    output: bytes,
 ) -> None:
     from econode.exec.deliver.failure_hints import FailureHints, explain_systems  # slow to import
 

@@ -8,7 +8,7 @@ from econode.exec.display import Display
 from econode.exec.environments.conda.program_packages import advise_options, suggest_option
 from econode.exec.folders.git.git_stand_in import SEND_HISTORY, list_repositories
 from econode.exec.folders.scope import ExtraKind, holds_home, is_within
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.container_paths import HOME, is_system_path
 from econode.exec.formats.manifest import list_parents
 from econode.exec.pack.dependencies import list_runner_folders
@@ -127,7 +127,7 @@ class FailureHints(Notices):
 
 
 def explain_systems(
-    display: Display, consent: Consent, payloads: Sequence[SellerPayload], output: bytes = b""
+    display: Display, consent: FolderConsent, payloads: Sequence[SellerPayload], output: bytes = b""
 ) -> None:
     """Say how the system in which a command has failed at these sellers differs from home's."""
     if line := make_advice(consent, (each.candidate for each in payloads)).explain_failure():

@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 
 from econode.exec.display import shorten
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.routes import SHOW
 from econode.schemas.jobs import JobShown
 
@@ -15,7 +15,7 @@ _STOPPED_POLLS = 10
 
 
 def await_end(
-    link: Link, job: JobShown, or_progress: bool = False, timeout_s: float = math.inf
+    link: NodeLink, job: JobShown, or_progress: bool = False, timeout_s: float = math.inf
 ) -> JobShown:
     """Wait until a job has ended, or with `or_progress` one of its inputs. Raises Problem."""
     finished = job.done + job.failed
@@ -33,14 +33,14 @@ def await_end(
     return job
 
 
-def _print_news(link: Link, job: JobShown) -> None:
+def _print_news(link: NodeLink, job: JobShown) -> None:
     """Say why a job will not end by itself, and which machines its inputs have left."""
     lines = [note for note in job.notes if job.detached and job.command is None]
     for line in (*lines, *[job.waits] * (job.chain == "paused")):
         link.display.print_status_once(f"job {shorten(job.id)}: {link.name_peers_in(line)}")
 
 
-def wait(link: Link, prefixes: Sequence[str]) -> int:
+def wait(link: NodeLink, prefixes: Sequence[str]) -> int:
     """Returns the first exit code that is not 0. Raises Problem."""
     display = link.display
     codes = []

@@ -6,17 +6,17 @@ import os
 from econode.exec.folders.baseline import load_terms
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.approvals import find_place
-from econode.exec.folders.receiving.held import Held
+from econode.exec.folders.receiving.held import HeldChange
 from econode.exec.folders.receiving.outdated import OutdatedFiles
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.path_names import NAMES_SHOWN, PathNames
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 
 
 def explain_outdated(
-    project: Project, job: str, names: PathNames, report: Report
-) -> tuple[Problem, list[Held]] | None:
+    project: Project, job: str, names: PathNames, report: DeliveryReport
+) -> tuple[Problem, list[HeldChange]] | None:
     """The problem, and the held changes whose acceptance would help.
 
     None if every later step finds the job's results, or misses them.

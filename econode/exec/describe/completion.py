@@ -12,19 +12,19 @@ from econode.exec.describe.options import Options
 from econode.exec.describe.proposals import propose_named
 from econode.exec.display import Display
 from econode.exec.folders.scope import ExtraKind
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.problem import Problem
 
 
-def read_consent(options: Options) -> Consent:
+def read_consent(options: Options) -> FolderConsent:
     """The consents for a command in the current folder. Raises Problem."""
     paths = [] if options.root is None else [(ExtraKind.ROOT, options.root)]
     paths += [(ExtraKind.INCLUDE, text) for text in options.includes]
     paths += [(ExtraKind.OUTPUTS, text) for text in options.outputs]
-    return Consent(os.getcwdb(), paths)
+    return FolderConsent(os.getcwdb(), paths)
 
 
-def complete_options(options: Options, consent: Consent, display: Display) -> Options:
+def complete_options(options: Options, consent: FolderConsent, display: Display) -> Options:
     """Apply a launcher such as `uv run`, and the project's settings. Raises Problem.
 
     It also proposes to send what the command names.
@@ -55,7 +55,7 @@ def _resolve_launcher(options: Options, display: Display) -> Options:
     return replace(options, argv=resolved.argv, typed_argv=options.argv)
 
 
-def _apply_settings(options: Options, consent: Consent) -> Options:
+def _apply_settings(options: Options, consent: FolderConsent) -> Options:
     settings = consent.settings
     try:
         memory_bytes = 0 if settings.memory is None else read_memory(settings.memory)

@@ -12,7 +12,7 @@ from econode.exec.display import Display
 from econode.exec.images.cache import OpenImage, open_image
 from econode.exec.images.sources import find_source
 from econode.exec.images.unpacking import BadImage, OtherPlatform
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 
@@ -38,7 +38,7 @@ class JobImage:
         self._cleanup.close()
 
     @contextmanager
-    def explain_errors(self, seller: Seller | None = None) -> Iterator[None]:
+    def explain_errors(self, seller: SellerLink | None = None) -> Iterator[None]:
         """Only a processor that does not fit is the `seller`'s problem: another seller may do."""
         lead = f"the image {self._options.image} cannot be used"
         try:
@@ -52,7 +52,7 @@ class JobImage:
             where = os.fsdecode(error.filename or "")
             raise Problem("bad-image", f"{lead}: {error.strerror}", where=where) from None
 
-    def open(self, machine: str, seller: Seller | None = None) -> OpenImage:
+    def open(self, machine: str, seller: SellerLink | None = None) -> OpenImage:
         """The image for a processor; for any, if that is empty."""
         if machine not in self._opened:
             line = f"reading the image {self._options.image}, once"

@@ -6,7 +6,7 @@ from functools import cache, partial
 from typing import Any
 
 from econode.exec.describe.forms import SWITCH
-from econode.exec.describe.option import Interface, Offered
+from econode.exec.describe.option import Interface, OfferedOption
 from econode.exec.describe.options import EXCLUSIONS, OPTIONS, PREREQUISITES, Options
 from econode.exec.formats.steps import WORKSPACE_ARGV
 from econode.problem import Problem
@@ -16,10 +16,10 @@ _OMITTED = Options(argv=())
 
 
 @cache
-def list_offered(interface: Interface) -> Mapping[str, Offered]:
+def list_offered(interface: Interface) -> Mapping[str, OfferedOption]:
     """An interface's options, by the names of their fields."""
     declared = ((field, option.interfaces[interface]) for field, option in OPTIONS.items())
-    return {field: each for field, each in declared if isinstance(each, Offered)}
+    return {field: each for field, each in declared if isinstance(each, OfferedOption)}
 
 
 def read_options(interface: Interface, given: Mapping[str, Any], **fixed: Any) -> Options:

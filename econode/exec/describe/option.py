@@ -20,7 +20,7 @@ class Interface(StrEnum):
     HTTP = "HTTP"
 
 
-class Offered(NamedTuple):
+class OfferedOption(NamedTuple):
     """An option in one interface. Without a `default`, it has that of its field."""
 
     name: str
@@ -28,7 +28,7 @@ class Offered(NamedTuple):
     default: Any = None
 
 
-class Lacking(NamedTuple):
+class NotOffered(NamedTuple):
     """The decision that an interface does not offer an option."""
 
     reason: str
@@ -40,7 +40,7 @@ class Option(msgspec.Struct, frozen=True):
 
     help: Text
     if_omitted: Text
-    interfaces: Mapping[Interface, Offered | Lacking]
+    interfaces: Mapping[Interface, OfferedOption | NotOffered]
     metavar: str | None
     short: str
 
@@ -50,17 +50,17 @@ def option(
     help_: Text,
     form: Form,
     *,
-    cli: str | Offered,
-    python: str | Offered | Lacking,
-    mcp: str | Offered | Lacking,
-    http: str | Offered | Lacking,
+    cli: str | OfferedOption,
+    python: str | OfferedOption | NotOffered,
+    mcp: str | OfferedOption | NotOffered,
+    http: str | OfferedOption | NotOffered,
     if_omitted: Text = "",
     metavar: str | None = None,
     short: str = "",
 ) -> Any:
     """Declare a field of `Options`. An interface with only a name takes the value in `form`."""
     interfaces = {
-        interface: Offered(each, form) if isinstance(each, str) else each
+        interface: OfferedOption(each, form) if isinstance(each, str) else each
         for interface, each in zip(Interface, (cli, python, mcp, http), strict=True)
     }
     declared = Option(help_, if_omitted, interfaces, metavar, short)

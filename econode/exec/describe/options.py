@@ -9,23 +9,23 @@ from dataclasses import dataclass, fields
 
 from econode.exec.describe import forms
 from econode.exec.describe.forms import NAME, SWITCH, TEXT, TEXTS, Form, PortPair, count
-from econode.exec.describe.option import Interface, Lacking, Offered, Option, option
+from econode.exec.describe.option import Interface, NotOffered, OfferedOption, Option, option
 from econode.schemas.commands import ON_CHARS_MAX
 from econode.text.wording import flag
 
-_OWNERS_CHOICE = Lacking("the owner chooses the folder and the partners")
-_OWNERS_FILES = Lacking("an agent chooses nothing that goes from this machine")
-_NO_MACHINE = Lacking("HTTP never reads the node's machine")
-_NO_PROJECT = Lacking("the caller uploads the files, and judges the results")
-_NEEDS_ATTENDANT = Lacking("a process at the project must attend it")
-_NEEDS_PERSON = Lacking("it serves a person at a terminal")
-_WORKSPACE_PORTS = Lacking("only Python's workspaces forward ports")
-_OWNERS_BID = Lacking("only a person outbids others")
-_UPKEEP = Lacking("it is the owner's upkeep")
-_HAS_SUMMARY = Lacking("its results are data already")
-_AGENT_REPEATS = Lacking("the caller can cancel or repeat a command")
-_AGENT_LISTS = Lacking("an agent lists the inputs that it wants")
-_ENV_ANSWERS = Lacking("with `env`, even an empty one, all other variables stay")
+_OWNERS_CHOICE = NotOffered("the owner chooses the folder and the partners")
+_OWNERS_FILES = NotOffered("an agent chooses nothing that goes from this machine")
+_NO_MACHINE = NotOffered("HTTP never reads the node's machine")
+_NO_PROJECT = NotOffered("the caller uploads the files, and judges the results")
+_NEEDS_ATTENDANT = NotOffered("a process at the project must attend it")
+_NEEDS_PERSON = NotOffered("it serves a person at a terminal")
+_WORKSPACE_PORTS = NotOffered("only Python's workspaces forward ports")
+_OWNERS_BID = NotOffered("only a person outbids others")
+_UPKEEP = NotOffered("it is the owner's upkeep")
+_HAS_SUMMARY = NotOffered("its results are data already")
+_AGENT_REPEATS = NotOffered("the caller can cancel or repeat a command")
+_AGENT_LISTS = NotOffered("an agent lists the inputs that it wants")
+_ENV_ANSWERS = NotOffered("with `env`, even an empty one, all other variables stay")
 _EACH = flag("--each")
 
 
@@ -51,7 +51,7 @@ class Options:
         cli="--on",
         python="on",
         mcp=_OWNERS_CHOICE,
-        http=Offered("on", Form(str, {"min_length": 1, "max_length": ON_CHARS_MAX})),
+        http=OfferedOption("on", Form(str, {"min_length": 1, "max_length": ON_CHARS_MAX})),
         metavar="PEER",
     )
     cores: int | None = option(
@@ -71,7 +71,7 @@ class Options:
         cli="--memory",
         python="memory",
         mcp="memory",
-        http=Offered("memory_bytes", forms.BYTES),
+        http=OfferedOption("memory_bytes", forms.BYTES),
         metavar="SIZE",
     )
     gpus: int | None = option(
@@ -81,14 +81,14 @@ class Options:
         cli="--gpus",
         python="gpus",
         mcp="gpus",
-        http=Offered("gpus", count(0, 64), default=0),
+        http=OfferedOption("gpus", count(0, 64), default=0),
         if_omitted="all granted; in a sweep, 1",
     )
     time_limit_s: int = option(
         0,
         "Send TERM after this run time, and kill a minute later.",
         forms.SECONDS,
-        cli=Offered("--time", forms.DURATION),
+        cli=OfferedOption("--time", forms.DURATION),
         python="time_limit",
         mcp=_AGENT_REPEATS,
         http="time_limit_s",
@@ -147,10 +147,10 @@ class Options:
         {},
         "Send these environment variables.",
         forms.VARIABLES,
-        cli=Offered("--env", forms.ASSIGNMENTS),
+        cli=OfferedOption("--env", forms.ASSIGNMENTS),
         python="env",
         mcp="env",
-        http=Offered("env", forms.BOUNDED_VARIABLES, default={}),
+        http=OfferedOption("env", forms.BOUNDED_VARIABLES, default={}),
         metavar="NAME[=VALUE]",
     )
     kept_variables: Sequence[str] = option(
@@ -169,8 +169,8 @@ class Options:
         TEXTS,
         cli="--with",
         python="tools",
-        mcp=Offered("tools", TEXTS, default=()),
-        http=Offered("tools", forms.BOUNDED_TEXTS, default=()),
+        mcp=OfferedOption("tools", TEXTS, default=()),
+        http=OfferedOption("tools", forms.BOUNDED_TEXTS, default=()),
         metavar="PACKAGE",
     )
     system: bool | None = option(
@@ -238,7 +238,7 @@ class Options:
         TEXTS,
         cli="--outputs",
         python="outputs",
-        mcp=Lacking("only the owner accepts held files"),
+        mcp=NotOffered("only the owner accepts held files"),
         http=_NO_PROJECT,
         metavar="FOLDER",
     )
@@ -249,16 +249,16 @@ class Options:
         cli="--detach",
         python="detach",
         mcp="detach",
-        http=Lacking("its commands are always detached"),
+        http=NotOffered("its commands are always detached"),
     )
     after: Sequence[str] = option(
         (),
         "Start when this job has succeeded, from its files.",
         forms.JOBS,
-        cli=Offered("--after", forms.TYPED_JOBS),
+        cli=OfferedOption("--after", forms.TYPED_JOBS),
         python="after",
         mcp="after",
-        http=Offered("after", forms.JOB),
+        http=OfferedOption("after", forms.JOB),
         metavar="JOB",
     )
     each: str | Sequence[str] | None = option(
@@ -266,7 +266,7 @@ class Options:
         "Run once for each matching file, or for each line of a file. The placeholders"
         " are {}, {.}, {/}, {//}, {/.} and {#}.",
         forms.INPUTS,
-        cli=Offered("--each", TEXT),
+        cli=OfferedOption("--each", TEXT),
         python="each",
         mcp="each",
         http=_NEEDS_ATTENDANT,

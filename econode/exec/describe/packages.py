@@ -13,15 +13,15 @@ from econode.exec.environments.captured import Captured
 from econode.exec.environments.capturing import capture
 from econode.exec.environments.conda.program_packages import add_linker
 from econode.exec.folders.scope import ExtraKind, Scope
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.problem import Problem
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from econode.text.wording import Text, flag
 
 _NOTICE_SECONDS = 2.0
 
 
-class Packages:
+class CommandPackages:
     """The user's environment, and `tools` from conda-forge. Methods raise Problem or OSError."""
 
     def __init__(self, options: Options, display: Display) -> None:
@@ -39,7 +39,7 @@ class Packages:
         self.tools += tuple(spec for spec in specs if spec not in names)
 
     def capture(
-        self, scope: Scope, target: Target, warn: Callable[[Text], None] = lambda _: None
+        self, scope: Scope, target: TargetPlatform, warn: Callable[[Text], None] = lambda _: None
     ) -> Captured:
         if self._options.image:  # the image is the whole environment
             return Captured(b"", {})
@@ -54,7 +54,7 @@ class Packages:
                 self._options.argv[1:],
             )
 
-    def capture_widest(self, consent: Consent, peer: str, target: Target) -> Captured:
+    def capture_widest(self, consent: FolderConsent, peer: str, target: TargetPlatform) -> Captured:
         """The environment for a seller, with the project's widest root.
 
         A probe sends this before any question, so outside folders count only once agreed to.
@@ -63,7 +63,7 @@ class Packages:
         agreed = consent.find_scope([peer]).extras
         return self.capture(consent.make_scope([*roots, *agreed]), target)
 
-    def describe_tools(self, target: Target) -> bytes:
+    def describe_tools(self, target: TargetPlatform) -> bytes:
         with self._announce_if_slow("asking conda-forge") if self.tools else nullcontext():
             return solve_tools(self.tools, target)
 
@@ -77,7 +77,7 @@ class Packages:
             notice.cancel()
 
 
-def solve_tools(tools: Sequence[str], target: Target) -> bytes:
+def solve_tools(tools: Sequence[str], target: TargetPlatform) -> bytes:
     """The description of these packages of conda-forge; empty for none. Raises Problem."""
     if not tools:
         return b""

@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import islice
 
 from econode.exec.folders.scope import Extra, ExtraKind, is_within
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.container_paths import find_mount_obstacle
 from econode.exec.formats.manifest import list_parents
 from econode.exec.link import explain
@@ -28,7 +28,7 @@ _STARTERS = (b".sh", b".bash", b"Makefile", b"makefile")
 """The ends of the names of files that mostly start other files."""
 
 
-def propose_named(consent: Consent, argv: Sequence[str]) -> None:
+def propose_named(consent: FolderConsent, argv: Sequence[str]) -> None:
     """Add to `consent.proposed`. It reads the command's files only if there is anything to find."""
     models = _list_cached_models()
     runners = dict(_list_runners(consent))
@@ -65,7 +65,7 @@ def _list_cached_models() -> dict[bytes, bytes]:
     return models
 
 
-def _list_runners(consent: Consent) -> Iterator[tuple[bytes, bytes]]:
+def _list_runners(consent: FolderConsent) -> Iterator[tuple[bytes, bytes]]:
     """Each runner's program with its folders in the project, the nearest last."""
     for folder in reversed((consent.working_folder, *list_parents(consent.working_folder))):
         for name in TEST_RUNNERS if is_within(folder, consent.widest_root) else ():
@@ -75,10 +75,12 @@ def _list_runners(consent: Consent) -> Iterator[tuple[bytes, bytes]]:
 
 def is_ignored(folder: bytes) -> bool:
     """Whether an ignore file names a folder. Raises Problem."""
-    from econode.project.ignoring import Verdict, load_ignore_rules  # slow to import
+    from econode.project.ignoring import IgnoreVerdict, load_ignore_rules  # slow to import
 
     with explain():
-        return load_ignore_rules(os.path.dirname(folder)).judge(folder, True) is Verdict.IGNORED
+        return (
+            load_ignore_rules(os.path.dirname(folder)).judge(folder, True) is IgnoreVerdict.IGNORED
+        )
 
 
 def _has_packages(folder: bytes) -> bool:

@@ -12,9 +12,9 @@ import msgspec
 
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.scope import ExtraKind
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
 from econode.project.home_variables import is_setting
@@ -42,7 +42,7 @@ class SearchTerms(msgspec.Struct, frozen=True):
     is_owner: bool = True
 
 
-def read_terms(options: Options, consent: Consent) -> SearchTerms:
+def read_terms(options: Options, consent: FolderConsent) -> SearchTerms:
     includes = consent.make_scope(consent.proposed).list_paths(ExtraKind.INCLUDE)
     return SearchTerms(
         consent.project,
@@ -54,20 +54,20 @@ def read_terms(options: Options, consent: Consent) -> SearchTerms:
     )
 
 
-def load_terms(history: History, job: str) -> SearchTerms | None:
+def load_terms(history: ProjectHistory, job: str) -> SearchTerms | None:
     """The terms for the steps of a job; None if an earlier release has started it."""
     stored = history.get(f"job {job} variables")
     return None if stored is None else msgspec.msgpack.decode(stored, type=SearchTerms)
 
 
 def forget_answers(project: bytes, sellers: Iterable[str]) -> None:
-    with closing(History(os.fsdecode(project))) as history:
+    with closing(ProjectHistory(os.fsdecode(project))) as history:
         for seller in sellers:
             history.forget(f"variables {seller}")
 
 
 def _read_answers(project: bytes, sellers: Collection[str]) -> list[dict[bytes, bytes]]:
-    with closing(History(os.fsdecode(project))) as history:
+    with closing(ProjectHistory(os.fsdecode(project))) as history:
         return [history.read(f"variables {seller}") for seller in sellers]
 
 
@@ -84,7 +84,7 @@ def _is_secret(name: str, secrets: Secrets) -> bool:
     return not is_count and is_secret_variable(name, value, secrets)
 
 
-class Variables:
+class CommandVariables:
     """The variables that one command names, with the `inputs` of a sweep. Methods raise Problem.
 
     `named` has the values of those that may go, and `secret` the names of those that never do.
@@ -130,7 +130,7 @@ class Variables:
         return [x for x in (self.named if self._sent is None else self._sent) if x not in answers]
 
     def record(self, sellers: Iterable[str], names: Collection[str], is_agreed: bool) -> None:
-        with closing(History(os.fsdecode(self._terms.project))) as history:
+        with closing(ProjectHistory(os.fsdecode(self._terms.project))) as history:
             for seller in sellers:
                 answers = {name.encode(): _YES if is_agreed else _NO for name in names}
                 history.put(f"variables {seller}", answers)
@@ -147,7 +147,7 @@ class Variables:
         answers = self.read_answers([seller])
         return all(answers.get(name) for name in self._sent or ())
 
-    def save_terms(self, history: History, job: str) -> None:
+    def save_terms(self, history: ProjectHistory, job: str) -> None:
         """Keep the job's steps from asking about the same variables."""
         settled = self._terms.settled.union(self._sources)
         terms = msgspec.structs.replace(self._terms, settled=settled)

@@ -9,12 +9,12 @@ from econode.client.address import TOKEN_VARIABLE, read_token_variable
 from econode.exec.describe.options import Options
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.folders.baseline import UNFETCHED_TOPIC, list_unfetched
-from econode.exec.folders.history import LEFT_THERE_TOPIC, History
+from econode.exec.folders.history import LEFT_THERE_TOPIC, ProjectHistory
 from econode.exec.folders.sending.consent import SELLERS_TOPIC
 from econode.exec.formats.messages import Done, Forget
 from econode.exec.job import JobStatus
-from econode.exec.link import Link, Seller
-from econode.exec.place.auction import Auction, Ties
+from econode.exec.link import NodeLink, SellerLink
+from econode.exec.place.auction import BidCollector, Ties
 from econode.exec.place.probes import PROBES_TOPIC
 from econode.exec.place.system_answers import name_topic
 from econode.exec.transfer import SENT_TOPIC
@@ -26,7 +26,7 @@ _RETRY_SECONDS = 1.0
 
 
 def forget_project(
-    options: Options, link: Link, roots: list[str], status: JobStatus, auction: Auction
+    options: Options, link: NodeLink, roots: list[str], status: JobStatus, auction: BidCollector
 ) -> int:
     """Returns the exit code. Raises Problem."""
     if read_token_variable():  # the node would refuse, but only once the answers are gone
@@ -61,9 +61,9 @@ def forget_project(
     return OWN_FAILURE_EXIT_CODE if has_failed else 0
 
 
-def _open_each(roots: list[str]) -> Iterator[History]:
+def _open_each(roots: list[str]) -> Iterator[ProjectHistory]:
     for root in roots:
-        with closing(History(root)) as history:
+        with closing(ProjectHistory(root)) as history:
             yield history
 
 
@@ -98,13 +98,13 @@ def _forget_answers(roots: list[str], peer: str) -> None:
         history.forget(SENT_TOPIC, [peer.encode()])
 
 
-def _forget_root(seller: Seller, root: str) -> None:
+def _forget_root(seller: SellerLink, root: str) -> None:
     path = os.fsencode(root)
     deadline_s = time.monotonic() + _TIMEOUT_SECONDS
     while not seller.ask(Forget(path), Done).is_taken:
         if time.monotonic() > deadline_s:
             raise seller.make_problem("it is storing other files; try again later")
         time.sleep(_RETRY_SECONDS)
-    with closing(History(root)) as history:
+    with closing(ProjectHistory(root)) as history:
         for topic in history.list_everybodys(SELLERS_TOPIC):
             history.forget(topic, [seller.peer.encode()])

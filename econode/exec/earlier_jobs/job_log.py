@@ -16,7 +16,7 @@ from econode.exec.describe.forms import PortPair
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
 from econode.exec.earlier_jobs.retrieval import fetch
 from econode.exec.formats.messages import Outcome
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.routes import SHOW
 from econode.exec.run.late_system import resume
 from econode.exec.run.ports import Forwarder
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from econode.exec.sweeps.notes import NotedInput
 
 
-def _follow(link: Link, job: JobShown, waits: bool) -> Outcome | None:
+def _follow(link: NodeLink, job: JobShown, waits: bool) -> Outcome | None:
     """Show a command's output. It may move to another seller before it has any."""
     display = link.display
     while True:
@@ -45,7 +45,7 @@ def _follow(link: Link, job: JobShown, waits: bool) -> Outcome | None:
 
 
 def show_log(
-    link: Link,
+    link: NodeLink,
     prefix: str,
     waits: bool,
     ports: Sequence[PortPair],
@@ -61,11 +61,13 @@ def show_log(
                 command = find_running(link, job)
                 Forwarder(ports, cleanup).start(command.seller, command.run)
             if is_sweep(job):
-                from econode.exec.sweeps.logs import Choice, SweepLogs
+                from econode.exec.sweeps.logs import InputSelection, SweepLogs
 
                 while waits and job.state == "running" and job.chain:  # its inputs may yet change
                     job = await_end(link, job, timeout_s=1.0)
-                logs = SweepLogs(link, *_read_inputs(link, job), Choice(inputs, only_failed))
+                logs = SweepLogs(
+                    link, *_read_inputs(link, job), InputSelection(inputs, only_failed)
+                )
                 return logs.show(job, waits)
             if job.command and (inputs or only_failed):
                 detail = f"job {shorten(job.id)} is a single command, and has no inputs to choose"
@@ -85,7 +87,7 @@ def show_log(
     return outcome.exit_code if waits else 0
 
 
-def _read_inputs(link: Link, job: JobShown) -> "tuple[list[NotedInput], dict[int, str]]":
+def _read_inputs(link: NodeLink, job: JobShown) -> "tuple[list[NotedInput], dict[int, str]]":
     from econode.exec.sweeps.notes import load_failures, update_notes
 
     if (project := find_project(link, job)) is None:
@@ -96,7 +98,7 @@ def _read_inputs(link: Link, job: JobShown) -> "tuple[list[NotedInput], dict[int
         return inputs, load_failures(project.history, short_id)
 
 
-def attach(link: Link, prefix: str) -> int:
+def attach(link: NodeLink, prefix: str) -> int:
     """Show a command's whole output, and deliver its files at its end. Returns its exit code."""
     job = link.call(SHOW, prefix=prefix)
     if is_sweep(job):

@@ -15,19 +15,19 @@ from econode.exec.deliver.earlier_command import (
     open_known_project,
 )
 from econode.exec.deliver.job_end import await_end
-from econode.exec.deliver.reporter import Reporter, explain_delivery_errors, has_failed
+from econode.exec.deliver.reporter import JobReporter, explain_delivery_errors, has_failed
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, describe_cost, shorten
 from econode.exec.folders.baseline import NO_RUNS, load_baseline, note_abandoned, note_delivered
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving import undoing
 from econode.exec.folders.receiving.accepting import Acceptance
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.judging import DeliveredRun
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.folders.scope import is_within
 from econode.exec.formats.manifest import list_parents
 from econode.exec.formats.messages import OFFSET_PAST_LOG_END
-from econode.exec.link import Link, get_token
+from econode.exec.link import NodeLink, get_token
 from econode.exec.path_names import PathNames, join_few
 from econode.exec.routes import LIST, SHOW
 from econode.exec.run.remote_command import (
@@ -46,26 +46,26 @@ class _Fetched(NamedTuple):
     are those of a command that Econode or its seller has ended."""
 
     job: str
-    reporter: Reporter
-    report: Report
+    reporter: JobReporter
+    report: DeliveryReport
     is_partial: bool
     was_stopped: bool
 
 
-def fetch(link: Link, prefix: str, accepts: bool, paths: Sequence[str]) -> int:
+def fetch(link: NodeLink, prefix: str, accepts: bool, paths: Sequence[str]) -> int:
     job = link.call(SHOW, prefix=prefix)
     with closing(_open_project(link, job)) as project:
         return _conclude(project, link, _fetch_into(project, link, job, accepts, paths))
 
 
-def fetch_whole(link: Link, prefix: str) -> bool:
+def fetch_whole(link: NodeLink, prefix: str) -> bool:
     """Fetch a job for one that continues it. Returns whether all its files are here, or held."""
     job = link.call(SHOW, prefix=prefix)
     with closing(_open_project(link, job)) as project:
         return not _fetch_into(project, link, job, accepts=False, paths=())[-1].is_partial
 
 
-def leave(link: Link, prefix: str, texts: Sequence[str]) -> int:
+def leave(link: NodeLink, prefix: str, texts: Sequence[str]) -> int:
     """Record that the user needs no results at these paths, now or later."""
     from econode.exec.folders.receiving.outdated import leave_there
 
@@ -85,7 +85,7 @@ def leave(link: Link, prefix: str, texts: Sequence[str]) -> int:
     return 0
 
 
-def _conclude(project: Project, link: Link, fetched: Sequence[_Fetched]) -> int:
+def _conclude(project: Project, link: NodeLink, fetched: Sequence[_Fetched]) -> int:
     """The exit code of a fetch. A job that has failed by itself still gives 0."""
     failure = link.display.summary.exit_code or OWN_FAILURE_EXIT_CODE
     if any(each.is_partial for each in fetched):
@@ -100,7 +100,7 @@ def _conclude(project: Project, link: Link, fetched: Sequence[_Fetched]) -> int:
     return 0
 
 
-def fetch_all(link: Link) -> int:
+def fetch_all(link: NodeLink) -> int:
     """Fetch the results of all own detached jobs, the oldest first."""
     display = link.display
     page = link.call(LIST)
@@ -138,7 +138,7 @@ def _print_problem(display: Display, problem: Problem) -> None:
     display.print_status("not fetched: " + join("; ", (problem.texts.detail, problem.texts.remedy)))
 
 
-def _fetch_finished(link: Link, job: JobShown) -> int:
+def _fetch_finished(link: NodeLink, job: JobShown) -> int:
     if job.command and find_command(link, job).poll(OFFSET_PAST_LOG_END).outcome is None:
         link.display.print_status(_describe_unended(link, job))
         return 0
@@ -146,12 +146,12 @@ def _fetch_finished(link: Link, job: JobShown) -> int:
         return _conclude(project, link, _fetch_into(project, link, job, accepts=False, paths=()))
 
 
-def _describe_unended(link: Link, job: JobShown) -> str:
+def _describe_unended(link: NodeLink, job: JobShown) -> str:
     return f"it has not begun: {link.name_peers_in(job.waits)}" if job.chain else "still running"
 
 
 def _fetch_into(
-    project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
+    project: Project, link: NodeLink, job: JobShown, accepts: bool, paths: Sequence[str]
 ) -> list[_Fetched]:
     """Fetch a job, after the jobs whose files it has started from."""
     from econode.exec.chains.chain import continue_followers  # `exec` never needs it
@@ -179,7 +179,7 @@ def _fetch_into(
 
 
 def _fetch_one(
-    project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
+    project: Project, link: NodeLink, job: JobShown, accepts: bool, paths: Sequence[str]
 ) -> _Fetched:
     from econode.exec.sweeps.results import SweepFetch
 
@@ -188,7 +188,7 @@ def _fetch_one(
     short_id = shorten(job.id)
     link.display.note_state(job.command.exit_code if job.command else None, job.state == "running")
     acceptance = Acceptance(project, short_id)
-    report = Report()
+    report = DeliveryReport()
     problems: list[Problem] = []
     was_stopped = False
     state: Text = "accepted" if accepts else "delivered before"
@@ -230,7 +230,7 @@ def _fetch_one(
     return _Fetched(short_id, reporter, report, bool(problems) or has_failed(report), was_stopped)
 
 
-def undo(link: Link, prefix: str) -> int:
+def undo(link: NodeLink, prefix: str) -> int:
     display = link.display
     job = link.call(SHOW, prefix=prefix)
     link.turn_to(job.id)
@@ -243,7 +243,7 @@ def undo(link: Link, prefix: str) -> int:
         except OSError as error:
             raise Problem("system", str(error), remedy="correct that, and undo again") from None
         names = PathNames(os.fsencode(project.folder), _find_viewpoint(project))
-        if report == Report():
+        if report == DeliveryReport():
             detail = f"job {short_id} has no delivery left to undo in {project.folder}"
             raise Problem("not-found", detail, remedy="see `econode job list`")
         state = "not wholly undone" if report.refused else "undone"
@@ -256,10 +256,10 @@ def undo(link: Link, prefix: str) -> int:
 
 
 def _summarize(
-    display: Display, project: Project, job: str, state: Text, report: Report
-) -> Reporter:
+    display: Display, project: Project, job: str, state: Text, report: DeliveryReport
+) -> JobReporter:
     viewpoint = _find_viewpoint(project)
-    reporter = Reporter(display, project, job, viewpoint)
+    reporter = JobReporter(display, project, job, viewpoint)
     where = "" if viewpoint == os.getcwdb() else f" in {project.folder}"
     display.print_status(state + f"; {reporter.describe_changes(report)}{where}")
     return reporter
@@ -283,7 +283,7 @@ def _find_versions(
 
 
 def _find_held_paths(
-    project: Project, acceptance: Acceptance, texts: Sequence[str], report: Report
+    project: Project, acceptance: Acceptance, texts: Sequence[str], report: DeliveryReport
 ) -> set[bytes]:
     """The project's paths for the typed ones, which may also name the files where they wait."""
     records = acceptance.list_held()
@@ -302,11 +302,13 @@ def _find_held_paths(
     return paths
 
 
-def _open_project(link: Link, job: JobShown) -> Project:
+def _open_project(link: NodeLink, job: JobShown) -> Project:
     return find_project(link, job) or Project(os.getcwd(), token=get_token(job))
 
 
-def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str, bool]:
+def _download_changes(
+    link: NodeLink, job: JobShown, project: Project
+) -> tuple[DeliveryReport, str, bool]:
     """The delivery's report, the job's state in words, and whether the command was stopped."""
     from econode.exec.folders.inheriting import load_start, note_left
 
@@ -318,7 +320,7 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
         raise
     outcome = command.poll(OFFSET_PAST_LOG_END).outcome
     seller = command.seller
-    run = Run(short_id, seller.peer, seller.is_trusted(), load_start(project, short_id)[0])
+    run = DeliveredRun(short_id, seller.peer, seller.is_trusted(), load_start(project, short_id)[0])
     report = command.fetch(outcome, Delivery(project, run), link.display)
     job = link.call(SHOW, prefix=job.id)
     if outcome is not None and outcome.exit_code is None:  # the node adds why it was stopped

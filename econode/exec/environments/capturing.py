@@ -10,7 +10,7 @@ from econode.exec.environments.choosing import choose
 from econode.exec.environments.memo import Watch, get_or_compute
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from econode.text.wording import Text, flag
 
 _RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_", "CONDA_CHANNEL")
@@ -23,7 +23,7 @@ def capture(
     program: str,
     warn: Callable[[Text], None],
     sent_folders: Sequence[str] = (),
-    target: Target | None = None,
+    target: TargetPlatform | None = None,
     arguments: Sequence[str] = (),
 ) -> Captured:
     """Describe the environment that `program` has in `folder`, for the seller `target`.
@@ -42,7 +42,7 @@ def capture(
     def compute(watch: Watch) -> list[str]:
         from econode.exec.environments.describing import describe
 
-        return describe(choice, folder, sent_folders, variables, target or Target(), watch)
+        return describe(choice, folder, sent_folders, variables, target or TargetPlatform(), watch)
 
     relevant = sorted(
         (name, value) for name, value in variables.items() if name.startswith(_RELEVANT)

@@ -28,7 +28,7 @@ _COMMAND_BORDER = re.compile(r"[;|()`\n]|(?<!>)&|&(?![0-9])")
 """Matches wherever a shell could begin a command. It ignores quotes, and so errs towards more."""
 
 
-class Choice(NamedTuple):
+class ChosenEnvironment(NamedTuple):
     """The path of a command's Python, and the prefix of its conda environment, or empty texts.
 
     If it `is_optional`, the command may run without it. If it `is_bare`, no package goes along.
@@ -48,7 +48,7 @@ def choose(
     program: str,
     root: str = "",
     arguments: Sequence[str] = (),
-) -> Choice | None:
+) -> ChosenEnvironment | None:
     """Choose the environment for `program`, or None if it needs none.
 
     It runs in `folder`. `root` is the project's top, if that lies above.
@@ -86,7 +86,9 @@ def choose(
     python = find_program("python", folder, variables) or find_program("python3", folder, variables)
     if not python:
         return None
-    choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
+    choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or ChosenEnvironment(
+        python, ""
+    )
     is_shim = path.endswith(f"/shims/{name}")  # of a version manager, such as pyenv
     if not (is_shim or has_sign_of_python(root, [path, *arguments])):
         return None
@@ -100,14 +102,14 @@ def _is_merely_ours(prefix: str, folder: str, variables: Mapping[str, str]) -> b
 
 def _choose_system_python(
     python: str, arguments: Sequence[str], folder: str, variables: Mapping[str, str]
-) -> Choice:
+) -> ChosenEnvironment:
     """A system's Python has many packages of its own, which a plain script should not wait for."""
     from econode.exec.environments.script_imports import Need, find_need
 
     # A module on that path can take the name of one in the standard library.
     need = Need.PACKAGES if variables.get("PYTHONPATH") else find_need(arguments, folder)
     is_optional = need is Need.UNKNOWN
-    return Choice(python, "", is_optional, is_bare=need is Need.NOTHING, is_typed=True)
+    return ChosenEnvironment(python, "", is_optional, is_bare=need is Need.NOTHING, is_typed=True)
 
 
 def _is_self_contained_line(
@@ -132,12 +134,12 @@ def _list_active_prefixes(folder: str, variables: Mapping[str, str]) -> list[str
     return [os.path.normpath(os.path.join(folder, prefix)) for prefix in prefixes]
 
 
-def _choose_prefix(prefix: str) -> Choice | None:
+def _choose_prefix(prefix: str) -> ChosenEnvironment | None:
     python = f"{prefix}/bin/python"
     if os.path.isfile(f"{prefix}/pyvenv.cfg"):
-        return Choice(python, "")
+        return ChosenEnvironment(python, "")
     if os.path.isdir(f"{prefix}/conda-meta"):
-        return Choice(python if os.path.exists(python) else "", prefix)
+        return ChosenEnvironment(python if os.path.exists(python) else "", prefix)
     return None
 
 

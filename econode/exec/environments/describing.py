@@ -10,7 +10,7 @@ from typing import NamedTuple
 from econode.errors import Error
 from econode.exec.environments import uv_stand_in
 from econode.exec.environments.captured import CarriedPackage
-from econode.exec.environments.choosing import Choice
+from econode.exec.environments.choosing import ChosenEnvironment
 from econode.exec.environments.conda.conda_records import add_conda
 from econode.exec.environments.description import (
     NEUTRAL_PREFIX,
@@ -21,12 +21,12 @@ from econode.exec.environments.description import (
 from econode.exec.environments.installed import InstalledPackages
 from econode.exec.environments.lock_files import LockFile, Platform, read_pixi_lock, read_uv_lock
 from econode.exec.environments.memo import Watch, get_or_compute
-from econode.exec.environments.translating import Translation
+from econode.exec.environments.translating import WheelTranslation
 from econode.exec.formats.container_paths import is_system_path, is_within
 from econode.machine import package_index
 from econode.machine.environments import Lock, Package, decode_lock
 from econode.project.locking import list_lacking, lock_versions
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 
 LACKING_MAX = 50
 """An index that lacks more of the installed packages is the wrong one, and none is carried."""
@@ -70,11 +70,11 @@ class _Python(NamedTuple):
 
 
 def describe(
-    choice: Choice,
+    choice: ChosenEnvironment,
     folder: str,
     sent_folders: Sequence[str],
     variables: Mapping[str, str],
-    target: Target,
+    target: TargetPlatform,
     watch: Watch,
 ) -> list[str]:
     """Return the encoded description, the packages to carry as JSON, and notices. Raises Error."""
@@ -168,10 +168,10 @@ def _probe(program: str, folder: str, variables: Mapping[str, str]) -> _Python:
 
 
 def _read_lock_file(
-    choice: Choice,
+    choice: ChosenEnvironment,
     python: _Python,
     folders: list[Path],
-    target: Target,
+    target: TargetPlatform,
     watch: Watch,
     notices: list[str],
 ) -> LockFile:
@@ -187,7 +187,7 @@ def _read_lock_file(
     return read_uv_lock(folders, home, there, watch, notices)
 
 
-def _describe_index(python: _Python, target: Target) -> object:
+def _describe_index(python: _Python, target: TargetPlatform) -> object:
     """The part of a lock's cache key that says which index is asked, and for which platform."""
     command, settings = package_index.make_command(
         "compile", python.platform.python, target.machine, glibc=target.glibc
@@ -195,11 +195,11 @@ def _describe_index(python: _Python, target: Target) -> object:
     return command, sorted(item for item in settings.items() if item[0].startswith("UV_"))
 
 
-def _encode_lock(python: _Python, target: Target, packages: list[Package]) -> str:
+def _encode_lock(python: _Python, target: TargetPlatform, packages: list[Package]) -> str:
     return Lock("{}.{}".format(*python.version), target.machine, tuple(packages)).encode().decode()
 
 
-def _lock(python: _Python, installed: InstalledPackages, target: Target) -> Lock:
+def _lock(python: _Python, installed: InstalledPackages, target: TargetPlatform) -> Lock:
     def compute(_: Watch) -> list[str]:
         packages = lock_versions(installed.versions, python.platform.python, target)
         return [_encode_lock(python, target, packages)]
@@ -211,11 +211,11 @@ def _lock(python: _Python, installed: InstalledPackages, target: Target) -> Lock
 def _translate(
     python: _Python,
     installed: InstalledPackages,
-    target: Target,
+    target: TargetPlatform,
     lock_file: LockFile,
     notices: list[str],
 ) -> Lock:
-    translation = Translation(
+    translation = WheelTranslation(
         python.platform,
         target._replace(channels=(), lacking=()),  # these change no wheel
         installed.versions,
@@ -250,7 +250,11 @@ def _add_python(
 
 
 def _choose_carried(
-    choice: Choice, python: _Python, installed: InstalledPackages, lock: Lock, target: Target
+    choice: ChosenEnvironment,
+    python: _Python,
+    installed: InstalledPackages,
+    lock: Lock,
+    target: TargetPlatform,
 ) -> dict[str, CarriedPackage]:
     """Choose the packages whose files can go along, and note the others as left out.
 
@@ -277,7 +281,9 @@ def _choose_carried(
     return carried
 
 
-def _find_obstacle(name: str, python: _Python, installed: InstalledPackages, target: Target) -> str:
+def _find_obstacle(
+    name: str, python: _Python, installed: InstalledPackages, target: TargetPlatform
+) -> str:
     """Why a copy of a package would not work at the seller; empty if no reason is known."""
     package = installed.packages[name]
     if not package.record:
@@ -297,7 +303,7 @@ def _add_uv(description: Description, python: _Python) -> None:
         description.scripts["uv"] = uv_stand_in.SCRIPT
 
 
-def _add_paths(description: Description, python: _Python, choice: Choice) -> None:
+def _add_paths(description: Description, python: _Python, choice: ChosenEnvironment) -> None:
     if python.virtual_prefix:
         description.prefix = os.path.normpath(python.virtual_prefix)
     folders = [os.path.dirname(choice.python), *python.script_folders]

@@ -6,14 +6,14 @@ from typing import NamedTuple
 from econode.exec.environments.lock_files import LockFile, Platform, list_deviations
 from econode.machine.environments import Package, list_torch_options
 from econode.project.locking import find_dependencies, list_lacking, lock_versions
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 
 
-class Translation(NamedTuple):
+class WheelTranslation(NamedTuple):
     """The inputs that decide the wheels, which therefore serve as a cache key."""
 
     home: Platform
-    target: Target
+    target: TargetPlatform
     versions: Mapping[str, str]
     """The installed packages that came from an index."""
     installed: Sequence[str]

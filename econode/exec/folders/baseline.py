@@ -8,12 +8,12 @@ from enum import StrEnum
 
 import msgspec
 
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.scope import ExtraKind, Scope, is_within
 from econode.exec.folders.sending.scanning import Scan
 from econode.exec.formats.manifest import (
-    Entry,
-    Kind,
+    EntryKind,
+    ManifestEntry,
     decode_manifest,
     encode_manifest,
     list_parents,
@@ -36,7 +36,7 @@ class GitView(StrEnum):
     """Each run may lack the other runs' inputs."""
 
 
-class Terms(msgspec.Struct, frozen=True):
+class JobCircumstances(msgspec.Struct, frozen=True):
     """The circumstances of one job. Paths are relative to the project's root.
 
     The defaults describe a job that release 0.4.0 has started.
@@ -66,9 +66,11 @@ class Terms(msgspec.Struct, frozen=True):
         return not self.withheld.isdisjoint((path, *list_parents(path)))
 
 
-def make_terms(scope: Scope, scan: Scan, may_replace_data: bool, git_view: GitView) -> Terms:
+def make_terms(
+    scope: Scope, scan: Scan, may_replace_data: bool, git_view: GitView
+) -> JobCircumstances:
     folders = [path for path in scope.list_paths(ExtraKind.OUTPUTS) if is_within(path, scope.root)]
-    return Terms(
+    return JobCircumstances(
         scope.to_relative(scope.working_folder),
         [scope.to_relative(folder + b"/") for folder in folders],
         may_replace_data,
@@ -84,27 +86,29 @@ def make_terms(scope: Scope, scan: Scan, may_replace_data: bool, git_view: GitVi
 class Baseline:
     """A run started from the files `sent`, with the seller's held results laid over them."""
 
-    terms: Terms
-    sent: Mapping[bytes, Entry]
-    overlay: Mapping[bytes, Entry]
+    terms: JobCircumstances
+    sent: Mapping[bytes, ManifestEntry]
+    overlay: Mapping[bytes, ManifestEntry]
     held_sets: Mapping[bytes, list[bytes]] = field(default_factory=dict)
     """The overlay's paths by the root of their set. Only `--each` needs it, so it is not stored."""
     is_delivered: bool = False
     """Whether the job's final changes have come before. Its entries are then forgotten."""
 
-    def get_start(self, path: bytes) -> Entry:
+    def get_start(self, path: bytes) -> ManifestEntry:
         """What the run found at a path."""
-        return self.overlay.get(path) or self.sent.get(path) or Entry(path, Kind.DELETED)
+        return (
+            self.overlay.get(path) or self.sent.get(path) or ManifestEntry(path, EntryKind.DELETED)
+        )
 
     def narrow(self, paths: Iterable[bytes]) -> "Baseline":
         """The baseline of a run that got only these paths."""
         seen = set(paths)
-        seen |= {path for path, entry in self.overlay.items() if entry.kind is Kind.DELETED}
+        seen |= {path for path, entry in self.overlay.items() if entry.kind is EntryKind.DELETED}
         sent = {path: self.sent[path] for path in seen if path in self.sent}
         overlay = {path: self.overlay[path] for path in seen if path in self.overlay}
         return replace(self, sent=sent, overlay=overlay)
 
-    def save(self, history: History, job: str) -> None:
+    def save(self, history: ProjectHistory, job: str) -> None:
         values = {
             b"base": encode_manifest(self.sent.values()),
             b"overlay": msgspec.msgpack.encode(self.overlay),
@@ -114,17 +118,17 @@ class Baseline:
         history.put(f"job {job} outputs", dict.fromkeys(self.terms.outputs, b""))
 
 
-NO_RUNS = Baseline(Terms(), {}, {})
+NO_RUNS = Baseline(JobCircumstances(), {}, {})
 """That of a resumed sweep which had nothing left to run."""
 
 
-def load_terms(history: History, job: str) -> Terms:
+def load_terms(history: ProjectHistory, job: str) -> JobCircumstances:
     if stored := history.get(f"job {job}", b"terms"):
-        return msgspec.msgpack.decode(stored, type=Terms)
-    return Terms(outputs=list(history.read(f"job {job} outputs")))
+        return msgspec.msgpack.decode(stored, type=JobCircumstances)
+    return JobCircumstances(outputs=list(history.read(f"job {job} outputs")))
 
 
-def load_baseline(history: History, job: str) -> Baseline:
+def load_baseline(history: ProjectHistory, job: str) -> Baseline:
     stored = history.read(f"job {job}")
     terms = load_terms(history, job)
     sent = {entry.path: entry for entry in decode_manifest(stored.get(b"base", b""))}
@@ -132,19 +136,19 @@ def load_baseline(history: History, job: str) -> Baseline:
         return Baseline(terms, sent, {}, is_delivered=not sent)
     if not stored[b"overlay"]:
         return Baseline(terms, {}, {}, is_delivered=True)
-    overlay = msgspec.msgpack.decode(stored[b"overlay"], type=dict[bytes, Entry])
+    overlay = msgspec.msgpack.decode(stored[b"overlay"], type=dict[bytes, ManifestEntry])
     return Baseline(terms, sent, overlay)
 
 
-def is_workspace(history: History, job: str) -> bool:
+def is_workspace(history: ProjectHistory, job: str) -> bool:
     return history.get(f"job {job}", WORKSPACE_KEY) is not None
 
 
-def note_mcp_job(history: History, job: str) -> None:
+def note_mcp_job(history: ProjectHistory, job: str) -> None:
     history.put(f"job {job}", {_MCP_KEY: b"1"})
 
 
-def is_mcp_job(history: History, job: str) -> bool:
+def is_mcp_job(history: ProjectHistory, job: str) -> bool:
     """Whether an agent has begun the job, so that it has none of the owner's variables."""
     return bool(history.get(f"job {job}", _MCP_KEY))
 
@@ -159,12 +163,12 @@ def name_killed_topic(job: str) -> str:
     return f"job {job} killed"
 
 
-def note_attendant(history: History, job: str) -> None:
+def note_attendant(history: ProjectHistory, job: str) -> None:
     """Record that this process will deliver a job's files."""
     history.put(f"job {job}", {b"attendant": b"%d" % os.getpid()})
 
 
-def is_attended(history: History, job: str) -> bool:
+def is_attended(history: ProjectHistory, job: str) -> bool:
     """Whether the process that is to deliver a job's files still runs."""
     with suppress(OSError):
         if process := history.get(f"job {job}", b"attendant"):
@@ -173,11 +177,11 @@ def is_attended(history: History, job: str) -> bool:
     return False
 
 
-def note_unfetched(history: History, job: str) -> None:
+def note_unfetched(history: ProjectHistory, job: str) -> None:
     history.put(UNFETCHED_TOPIC, {job.encode(): history.token.encode()})
 
 
-def list_unfetched(history: History, of_all_tokens: bool = False) -> list[str]:
+def list_unfetched(history: ProjectHistory, of_all_tokens: bool = False) -> list[str]:
     """The acting token's jobs whose results this folder lacks, and could still get."""
     own = {history.token.encode()} if history.token else {b"", _NAMED_BY_0_5}
     return sorted(
@@ -187,13 +191,13 @@ def list_unfetched(history: History, of_all_tokens: bool = False) -> list[str]:
     )
 
 
-def note_abandoned(history: History, job: str) -> None:
+def note_abandoned(history: ProjectHistory, job: str) -> None:
     """Stop listing a job as unfetched, but keep the records that a fetch would need."""
     if history.get(UNFETCHED_TOPIC, job.encode()) is not None:
         history.put(UNFETCHED_TOPIC, {job.encode(): _ABANDONED})
 
 
-def note_delivered(history: History, job: str) -> None:
+def note_delivered(history: ProjectHistory, job: str) -> None:
     stored = history.read(f"job {job}")  # written again, so that a long job's terms do not expire
     history.put(f"job {job}", stored | {b"base": b"", b"overlay": b""})
     history.forget(UNFETCHED_TOPIC, [job.encode()])

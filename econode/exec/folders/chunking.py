@@ -12,7 +12,7 @@ from pyfastcdc import FastCDC
 from econode.exec.formats.manifest import (
     CHUNK_BYTES_MAX,
     KEY_BYTES,
-    Entry,
+    ManifestEntry,
     count_bytes,
     make_key,
 )
@@ -115,7 +115,7 @@ def choose_enclosed(manifest_keys: list[bytes], file_keys: list[bytes]) -> list[
 
 def write_file(
     path: bytes,
-    entry: Entry,
+    entry: ManifestEntry,
     chunks: Iterator[bytes],
     owner: tuple[int, int] | None,
     is_synced_later: bool = False,
@@ -136,7 +136,7 @@ def write_file(
         os.close(descriptor)
 
 
-def finish_file(descriptor: int, entry: Entry, owner: tuple[int, int] | None) -> Stamp:
+def finish_file(descriptor: int, entry: ManifestEntry, owner: tuple[int, int] | None) -> Stamp:
     """Give a written file its owner, and the entry's mode and time."""
     if owner is not None:
         os.fchown(descriptor, *owner)

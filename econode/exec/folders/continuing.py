@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 
 from econode.exec.folders.local_tree import LocalTree, fingerprint, is_folder
 from econode.exec.folders.project import Project
-from econode.exec.folders.receiving.held import Held, HeldResults, group_by_unit
+from econode.exec.folders.receiving.held import HeldChange, HeldResults, group_by_unit
 from econode.exec.folders.sending.scanning import Scan
-from econode.exec.formats.manifest import Entry, Kind, list_parents
-from econode.project.policy import Hold
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
+from econode.project.policy import HoldReason
 
 
 @dataclass
@@ -20,25 +20,27 @@ class Continuation:
     of the jobs before a follower, in places that would stay at home.
     """
 
-    overlay: dict[bytes, Entry] = field(default_factory=dict)
+    overlay: dict[bytes, ManifestEntry] = field(default_factory=dict)
     locations: dict[bytes, bytes] = field(default_factory=dict)
     sets: dict[bytes, list[bytes]] = field(default_factory=dict)
-    missing: list[Held] = field(default_factory=list)
-    lapsed: list[Held] = field(default_factory=list)
+    missing: list[HeldChange] = field(default_factory=list)
+    lapsed: list[HeldChange] = field(default_factory=list)
     inherited: set[bytes] = field(default_factory=set)
 
     def list_held_paths(self) -> set[bytes]:
         """The paths of the overlay that only their own seller may get."""
         return self.overlay.keys() - self.inherited
 
-    def lay_over(self, sent: Mapping[bytes, Entry]) -> Mapping[bytes, Entry]:
+    def lay_over(self, sent: Mapping[bytes, ManifestEntry]) -> Mapping[bytes, ManifestEntry]:
         if not self.overlay:
             return sent
         merged = {**sent, **self.overlay}
-        entries = {path: entry for path, entry in merged.items() if entry.kind is not Kind.DELETED}
+        entries = {
+            path: entry for path, entry in merged.items() if entry.kind is not EntryKind.DELETED
+        }
         for folder in {path.rpartition(b"/")[0] for path in entries} - {b""}:
             for path in (folder, *list_parents(folder)):
-                entries[path] = Entry(path, Kind.FOLDER)
+                entries[path] = ManifestEntry(path, EntryKind.FOLDER)
         return entries
 
 
@@ -78,12 +80,12 @@ def find_continuation(project: Project, scan: Scan, seller: str | None) -> Conti
     return continuation
 
 
-def _fits(held: Held, scan: Scan) -> bool:
+def _fits(held: HeldChange, scan: Scan) -> bool:
     """Whether this run gets the version to which the change was made, and not a withheld one."""
     return fingerprint(scan.entries.get(held.entry.path)) == held.sent
 
 
-def _is_current(unit: list[Held], results: HeldResults, tree: LocalTree) -> bool:
+def _is_current(unit: list[HeldChange], results: HeldResults, tree: LocalTree) -> bool:
     """Whether neither the held files nor this machine's versions of them have changed."""
     paths = {held.entry.path for held in unit}
     for held in unit:
@@ -93,11 +95,11 @@ def _is_current(unit: list[Held], results: HeldResults, tree: LocalTree) -> bool
             return False
         if tree.read_fingerprint(held.entry.path) != held.local:
             return False
-        if held.reason is not Hold.WITHHELD and tree.is_obstructed(held.entry, paths):
+        if held.reason is not HoldReason.WITHHELD and tree.is_obstructed(held.entry, paths):
             return False
     stores = {
         held.store: held.store_rest
         for held in unit
-        if held.store and held.reason is not Hold.WITHHELD
+        if held.store and held.reason is not HoldReason.WITHHELD
     }
     return all(tree.digest_rest(store, paths) == rest for store, rest in stores.items())

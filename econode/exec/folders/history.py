@@ -56,7 +56,7 @@ def list_keys_of_all_folders(topic: str) -> set[bytes]:
     return keys
 
 
-class History:
+class ProjectHistory:
     """A key-value store in SQLite, grouped by topic. Topics that begin with "job " expire.
 
     `token` is the id of the access token that acts, and empty for the node's owner.

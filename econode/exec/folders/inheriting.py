@@ -10,12 +10,12 @@ from dataclasses import replace
 import msgspec
 
 from econode.exec.folders.baseline import Baseline, load_baseline
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.local_tree import fingerprint
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.held import HeldResults, get_job
 from econode.exec.folders.scope import Extra, Scope
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.schemas.starts import InputSource
 
 
@@ -31,41 +31,41 @@ class ChainNotes(msgspec.Struct):
     source: InputSource | None = None
     """That of a sweep which takes its inputs from its predecessors."""
 
-    def save(self, history: History, job: str) -> None:
+    def save(self, history: ProjectHistory, job: str) -> None:
         history.put(f"job {job}", {b"chain": msgspec.msgpack.encode(self)})
         for earlier in (*self.predecessors, *self.absorbed):
             history.put(f"job {earlier} followers", {job.encode(): b""})
 
 
-def load_chain(history: History, job: str) -> ChainNotes | None:
+def load_chain(history: ProjectHistory, job: str) -> ChainNotes | None:
     stored = history.get(f"job {job}", b"chain")
     return msgspec.msgpack.decode(stored, type=ChainNotes) if stored else None
 
 
-def list_predecessors(history: History, job: str) -> list[str]:
+def list_predecessors(history: ProjectHistory, job: str) -> list[str]:
     return notes.predecessors if (notes := load_chain(history, job)) else []
 
 
-def list_followers(history: History, job: str) -> list[str]:
+def list_followers(history: ProjectHistory, job: str) -> list[str]:
     """The jobs that have ever followed this one, directly or not."""
     return [follower.decode() for follower in history.read(f"job {job} followers")]
 
 
-def note_left(history: History, job: str, changes: Iterable[Entry]) -> None:
+def note_left(history: ProjectHistory, job: str, changes: Iterable[ManifestEntry]) -> None:
     """Record the final changes of one of a detached job's runs."""
     history.put(f"job {job} left", {entry.path: msgspec.msgpack.encode(entry) for entry in changes})
 
 
-def read_left(history: History, job: str) -> dict[bytes, Entry]:
+def read_left(history: ProjectHistory, job: str) -> dict[bytes, ManifestEntry]:
     stored = history.read(f"job {job} left")
-    return {path: msgspec.msgpack.decode(data, type=Entry) for path, data in stored.items()}
+    return {path: msgspec.msgpack.decode(data, type=ManifestEntry) for path, data in stored.items()}
 
 
-def note_resumed(history: History, job: str, successor: str) -> None:
+def note_resumed(history: ProjectHistory, job: str, successor: str) -> None:
     history.put(f"job {job}", {b"resumed": successor.encode()})
 
 
-def find_successor(history: History, job: str) -> str:
+def find_successor(history: ProjectHistory, job: str) -> str:
     """The job that has resumed this one; empty if none has."""
     return (history.get(f"job {job}", b"resumed") or b"").decode()
 
@@ -91,7 +91,7 @@ def load_start(project: Project, job: str) -> tuple[Baseline, set[bytes]]:
         overlay.pop(path, None)
         if (path, fingerprint(entry)) in held:
             overlay[path] = held[path, fingerprint(entry)]
-        elif entry.kind is Kind.DELETED:
+        elif entry.kind is EntryKind.DELETED:
             sent.pop(path, None)
         elif not baseline.terms.is_withheld(path):  # a seller may only have guessed that version
             sent[path] = entry

@@ -9,8 +9,8 @@ from functools import cached_property
 from pathlib import Path
 
 from econode.exec.folders.project import Project
-from econode.exec.formats.manifest import Entry, Kind, list_parents
-from econode.project.file_sets import Store
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
+from econode.project.file_sets import DataStore
 from econode.project.filtering import Omission, judge_name
 from econode.project.open_files import find_open_for_writing
 from econode.project.writing import PARTIAL_PREFIX
@@ -19,9 +19,9 @@ UNREADABLE = b"?"
 """The fingerprint of a path that cannot be read. No entry has it."""
 
 
-def fingerprint(entry: Entry | None) -> bytes:
+def fingerprint(entry: ManifestEntry | None) -> bytes:
     """A digest of an entry's kind and content; empty if there is nothing."""
-    if entry is None or entry.kind is Kind.DELETED:
+    if entry is None or entry.kind is EntryKind.DELETED:
         return b""
     return hashlib.sha256(bytes([entry.kind]) + entry.content).digest()
 
@@ -45,7 +45,7 @@ def is_folder(location: bytes) -> bool:
     return os.path.isdir(location) and not os.path.islink(location)
 
 
-def is_member(store: Store, path: bytes) -> bool:
+def is_member(store: DataStore, path: bytes) -> bool:
     """Whether a file within a store is part of its value, unlike a `.gitkeep`."""
     name = os.path.basename(path)
     return bool(store.files) or not (_is_litter(name) or judge_name(name) is Omission.HIDDEN)
@@ -87,10 +87,10 @@ class LocalTree:
         nearest = next(filter(self.exists, list_parents(path)), None)
         return nearest is not None and not os.path.isdir(self.locate(nearest))
 
-    def read(self, path: bytes) -> Entry | None:
+    def read(self, path: bytes) -> ManifestEntry | None:
         """What is at a path; None if it cannot be read. There is nothing behind a link."""
         if not self.exists(path) or self.is_behind_link(path):
-            return Entry(path, Kind.DELETED)
+            return ManifestEntry(path, EntryKind.DELETED)
         with suppress(OSError):
             return self.project.read_entry(path, self.locate(path))
         return None
@@ -104,7 +104,7 @@ class LocalTree:
         names = os.listdir(self.locate(folder))
         return [os.path.join(folder, name) for name in names if not _is_litter(name)]
 
-    def list_members(self, store: Store) -> list[bytes]:
+    def list_members(self, store: DataStore) -> list[bytes]:
         """The existing files of a store. Raises OSError."""
         if self.is_behind_link(store.root):
             return []
@@ -122,7 +122,7 @@ class LocalTree:
                 files.append(path)
         return files
 
-    def digest_rest(self, store: Store, excepted: Container[bytes]) -> bytes:
+    def digest_rest(self, store: DataStore, excepted: Container[bytes]) -> bytes:
         """A digest of a store's files, apart from the `excepted` ones."""
         rest = (path for path in self.list_members(store) if path not in excepted)
         return digest_files({path: self.read_fingerprint(path) for path in rest})
@@ -131,14 +131,14 @@ class LocalTree:
         paths_by_location = {self.locate(path): path for path in paths}
         return {paths_by_location[found] for found in find_open_for_writing(paths_by_location)}
 
-    def is_obstructed(self, entry: Entry, together: Container[bytes]) -> bool:
+    def is_obstructed(self, entry: ManifestEntry, together: Container[bytes]) -> bool:
         """Whether something is in an entry's way, other than the paths that change `together`."""
         for parent in reversed(list_parents(entry.path)):
             if not self.exists(parent):
                 return False
             if not is_folder(self.locate(parent)):
                 return parent not in together
-        if entry.kind in (Kind.FILE, Kind.LINK) and is_folder(self.locate(entry.path)):
+        if entry.kind in (EntryKind.FILE, EntryKind.LINK) and is_folder(self.locate(entry.path)):
             return any(path not in together for path in self._list_files(entry.path))
         return False
 

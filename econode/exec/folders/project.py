@@ -15,12 +15,12 @@ import msgspec
 from econode import plain_text
 from econode.exec.folders import chunking
 from econode.exec.folders.chunking import READ_FLAGS, Stamp, make_stamp
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.problem import Problem
 from econode.project import environment_secrets, filtering, image_files, secret_files
-from econode.project.environment_secrets import Finding, Secrets, search_secrets
+from econode.project.environment_secrets import SecretFinding, Secrets, search_secrets
 from econode.project.filtering import judge_name
 from econode.project.ignoring import IGNORE_FILE
 from econode.project.writing import ReplacedFiles
@@ -44,7 +44,7 @@ class _Indexed(msgspec.Struct, array_like=True, gc=False):
     recipe: bytes | None
     """None if the file was only searched for secrets."""
     has_plain_name: bool
-    finding: Finding
+    finding: SecretFinding
     secrets_digest: bytes
     """Identifies the variables' secrets that were sought."""
 
@@ -67,7 +67,7 @@ class Project:
     def __init__(self, folder: str, sent_names: Collection[str] = (), token: str = "") -> None:
         self.folder = folder
         self.prefix = os.path.join(os.fsencode(folder), b"")
-        self.history = History(folder, token)
+        self.history = ProjectHistory(folder, token)
         self._secrets = Secrets(os.environ, sent_names)
         self._index: dict[bytes, _Indexed] = {}
         self._is_index_changed = False
@@ -94,7 +94,7 @@ class Project:
             self.history.forget("index")
             self.history.put("index", {self._version: msgspec.msgpack.encode(kept)})
 
-    def find_plain(self, path: bytes, status: os.stat_result) -> Entry | None:
+    def find_plain(self, path: bytes, status: os.stat_result) -> ManifestEntry | None:
         """A file's entry, if the index knows that neither its name nor its content is private."""
         indexed = self._index.get(path)
         if indexed is None or indexed.recipe is None:
@@ -105,16 +105,16 @@ class Project:
             return None
         return _make_entry(path, indexed.recipe, status)
 
-    def read_entry(self, path: bytes, location: bytes) -> Entry:
+    def read_entry(self, path: bytes, location: bytes) -> ManifestEntry:
         """What is at a location now. Raises OSError."""
         try:
             status = os.lstat(location)
         except (FileNotFoundError, NotADirectoryError):
-            return Entry(path, Kind.DELETED)
+            return ManifestEntry(path, EntryKind.DELETED)
         if stat.S_ISDIR(status.st_mode):
-            return Entry(path, Kind.FOLDER)
+            return ManifestEntry(path, EntryKind.FOLDER)
         if stat.S_ISLNK(status.st_mode):
-            return Entry(path, Kind.LINK, os.readlink(location))
+            return ManifestEntry(path, EntryKind.LINK, os.readlink(location))
         if not stat.S_ISREG(status.st_mode):
             raise OSError(0, "it is no regular file")
         entry, _ = self.read_file(path, location, status, lambda _: None)
@@ -125,7 +125,7 @@ class Project:
         indexed = self._find_indexed(path, status)
         return indexed is not None and indexed.recipe is not None
 
-    def search_file(self, path: bytes, location: bytes, status: os.stat_result) -> Finding:
+    def search_file(self, path: bytes, location: bytes, status: os.stat_result) -> SecretFinding:
         """Search the beginning of a regular file for secrets. Raises OSError."""
         indexed = self._find_indexed(path, status)
         if indexed is not None and indexed.secrets_digest == self._secrets_digest:
@@ -144,7 +144,7 @@ class Project:
         status: os.stat_result,
         on_read: Callable[[int], None],
         on_chunk: OnChunk | None = None,
-    ) -> tuple[Entry, Finding]:
+    ) -> tuple[ManifestEntry, SecretFinding]:
         """A regular file's entry, and the secrets that it may hold. Raises OSError.
 
         If the file has to be read and its search finds nothing, `on_chunk` gets its chunks.
@@ -182,7 +182,7 @@ class Project:
             self._put(path, status, bytes(recipe), finding)
         return _make_entry(path, bytes(recipe), status), finding
 
-    def _search(self, head: bytes) -> Finding:
+    def _search(self, head: bytes) -> SecretFinding:
         finding = search_secrets(head, self._secrets)
         return finding._replace(is_image=True) if image_files.is_image_head(head) else finding
 
@@ -191,7 +191,7 @@ class Project:
         return indexed if indexed is not None and indexed.stamp == make_stamp(status) else None
 
     def _put(
-        self, path: bytes, status: os.stat_result, recipe: bytes | None, finding: Finding
+        self, path: bytes, status: os.stat_result, recipe: bytes | None, finding: SecretFinding
     ) -> None:
         has_plain_name = judge_name(path.rpartition(b"/")[2]) is None
         stamp = make_stamp(status)
@@ -239,8 +239,10 @@ def is_settled(path: bytes, status: os.stat_result, at_ns: int) -> bool:
     return at_ns > settled_ns and not path.endswith(b"-shm")
 
 
-def _make_entry(path: bytes, recipe: bytes, status: os.stat_result) -> Entry:
-    return Entry(path, Kind.FILE, recipe, status.st_mode & 0o777, max(0, status.st_mtime_ns))
+def _make_entry(path: bytes, recipe: bytes, status: os.stat_result) -> ManifestEntry:
+    return ManifestEntry(
+        path, EntryKind.FILE, recipe, status.st_mode & 0o777, max(0, status.st_mtime_ns)
+    )
 
 
 class LocalChunks:
@@ -254,14 +256,14 @@ class LocalChunks:
     def __init__(
         self,
         prefix: bytes,
-        entries: Iterable[Entry],
+        entries: Iterable[ManifestEntry],
         locations: Mapping[bytes, bytes],
         generated: Iterable[bytes] = (),
         scanned_ns: int = 0,
     ) -> None:
         self.scanned_ns = scanned_ns
         self.has_trusted = False
-        self._large: dict[bytes, Entry] = {}
+        self._large: dict[bytes, ManifestEntry] = {}
         self._confirmed: set[tuple[bytes, chunking.Stamp]] = set()
         """The large files that were found as the scan has seen them."""
         self._prefix = prefix

@@ -9,15 +9,15 @@ from dataclasses import dataclass
 
 from econode.exec.folders.git import sent_repositories
 from econode.exec.folders.local_tree import fingerprint
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 
-Entries = Mapping[bytes, Entry]
+Entries = Mapping[bytes, ManifestEntry]
 Fingerprints = Mapping[bytes, bytes]
 _EXECUTE_BIT = 0o100
 
 
 @dataclass(frozen=True)
-class Home:
+class HomeFiles:
     """The `entries` that may be sent. `withheld` has the shared paths that no longer may."""
 
     entries: Entries
@@ -50,28 +50,28 @@ class Common:
 
 @dataclass(frozen=True)
 class Reconciliation:
-    edits: list[Entry]
+    edits: list[ManifestEntry]
     stale: list[bytes]
     """The files of which the workspace keeps an older version, since home's may not go."""
     diverged: list[bytes]
     """The `.git` folders in which both sides have moved on. Each side keeps its own."""
 
 
-def reconcile(home: Home, changes: Entries, common: Common) -> Reconciliation:
+def reconcile(home: HomeFiles, changes: Entries, common: Common) -> Reconciliation:
     """`changes` are the workspace's own, against what it was given."""
     edits = {x.path: x for x in home.entries.values() if _is_edit(x, changes, common)}
     gone = common.list_paths() - home.entries.keys() - home.withheld.keys()
     gone |= {path for path in home.removed if fingerprint(changes.get(path))}
-    edits |= {path: Entry(path, Kind.DELETED) for path in gone}
+    edits |= {path: ManifestEntry(path, EntryKind.DELETED) for path in gone}
     for path in common.pending - home.withheld.keys():
-        edits[path] = home.entries.get(path) or Entry(path, Kind.DELETED)
+        edits[path] = home.entries.get(path) or ManifestEntry(path, EntryKind.DELETED)
     kept, diverged = sent_repositories.find_kept(edits, changes, common.sent)
     edits = {path: entry for path, entry in edits.items() if path not in kept}
     # A file's folders become common with it, even if the workspace has put a link in their place.
     own = {**common.overlay, **changes}
-    written = [path for path, entry in edits.items() if entry.kind is not Kind.DELETED]
+    written = [path for path, entry in edits.items() if entry.kind is not EntryKind.DELETED]
     for path in {parent for each in written for parent in list_parents(each)}:
-        folder = Entry(path, Kind.FOLDER)
+        folder = ManifestEntry(path, EntryKind.FOLDER)
         if common.sent.get(path) != folder or own.get(path, folder) != folder:
             edits[path] = folder
     stale = [
@@ -83,13 +83,13 @@ def reconcile(home: Home, changes: Entries, common: Common) -> Reconciliation:
     return Reconciliation(list(edits.values()), sorted(stale), diverged)
 
 
-def is_changed(entry: Entry, sent: Entry | None) -> bool:
+def is_changed(entry: ManifestEntry, sent: ManifestEntry | None) -> bool:
     if sent is None or (entry.kind, entry.content) != (sent.kind, sent.content):
         return True
     return bool((entry.mode ^ sent.mode) & _EXECUTE_BIT)
 
 
-def _is_edit(entry: Entry, changes: Entries, common: Common) -> bool:
+def _is_edit(entry: ManifestEntry, changes: Entries, common: Common) -> bool:
     path = entry.path
     if path not in common.delivered:
         sent = common.sent.get(path)
@@ -105,7 +105,7 @@ def _is_edit(entry: Entry, changes: Entries, common: Common) -> bool:
 
 def list_replaced(paths: Collection[bytes], edits: Entries) -> set[bytes]:
     """The `paths` that the edits write, or remove together with a folder."""
-    leaves = {path for path, entry in edits.items() if entry.kind is not Kind.FOLDER}
+    leaves = {path for path, entry in edits.items() if entry.kind is not EntryKind.FOLDER}
     return {x for x in paths if x in edits or not leaves.isdisjoint(list_parents(x))}
 
 
@@ -115,6 +115,6 @@ def list_displaced(edits: Entries, changes: Entries, common: Common) -> set[byte
     return {
         x.path
         for x in own
-        if x.kind in (Kind.FILE, Kind.LINK)
+        if x.kind in (EntryKind.FILE, EntryKind.LINK)
         if fingerprint(x) not in (common.read(x.path), fingerprint(edits.get(x.path)))
     }

@@ -16,7 +16,7 @@ _REMEDY = (
 )
 
 
-class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
+class ProjectSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
     """Paths are relative to the settings' file. They may be a stranger's: see `consent`."""
 
     root: _Path | None = None
@@ -27,7 +27,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="
     replace_data: bool = True
 
 
-def find_settings(working_folder: Path) -> tuple[Path, Settings]:
+def find_settings(working_folder: Path) -> tuple[Path, ProjectSettings]:
     """The nearest file with settings, up to the repository's top, and its content.
 
     Raises Problem.
@@ -38,12 +38,12 @@ def find_settings(working_folder: Path) -> tuple[Path, Settings]:
         for path in (folder / "econode.toml", folder / "pyproject.toml"):
             try:
                 if (table := _read_table(path)) is not None:
-                    return path, msgspec.convert(table, Settings)
+                    return path, msgspec.convert(table, ProjectSettings)
             except (OSError, ValueError, msgspec.ValidationError) as error:
                 raise Problem("invalid-file", str(error), where=str(path), remedy=_REMEDY) from None
         if os.path.exists(folder / ".git"):
             break
-    return working_folder / "econode.toml", Settings()
+    return working_folder / "econode.toml", ProjectSettings()
 
 
 def _read_table(path: Path) -> Any:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from econode.exec.folders.baseline import Baseline
 from econode.exec.folders.local_tree import LocalTree
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.project.filtering import judge_name
 
 _STEP_NS = 1_000
@@ -33,9 +33,9 @@ def find_edits(
                 continue
             if modified_ns == entry.modified_ns:
                 continue
-            if entry.kind is Kind.FILE:
+            if entry.kind is EntryKind.FILE:
                 edits[path] = modified_ns
-            elif entry.kind is Kind.FOLDER and modified_ns >= recent_ns:
+            elif entry.kind is EntryKind.FOLDER and modified_ns >= recent_ns:
                 changed_folders.append(path)
     for folder in changed_folders if seeks_new else ():
         with suppress(OSError):
@@ -60,7 +60,9 @@ def _open_folder(location: bytes) -> Iterator[int]:
         os.close(descriptor)
 
 
-def correct_times(entries: Collection[Entry], edits: Collection[int]) -> list[Entry]:
+def correct_times(
+    entries: Collection[ManifestEntry], edits: Collection[int]
+) -> list[ManifestEntry]:
     """Move the times that are too late to just before the first edit or now, in the same order."""
     limit_ns = min([time.time_ns(), *edits])
     corrected = {}

@@ -33,17 +33,17 @@ from econode.exec.folders.git.sent_repositories import is_sent, split_path
 from econode.exec.folders.local_tree import LocalTree, fingerprint
 from econode.exec.folders.project import LocalChunks, Project
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.held import Held, HeldResults
-from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.held import HeldChange, HeldResults
+from econode.exec.folders.receiving.judging import DeliveredRun
 from econode.exec.folders.receiving.placing import (
-    Report,
+    DeliveryReport,
     name_placed_topic,
     name_unexecutable_topic,
 )
 from econode.exec.folders.receiving.staging import Download
 from econode.exec.folders.reconciling import (
     Common,
-    Home,
+    HomeFiles,
     is_changed,
     list_displaced,
     list_replaced,
@@ -52,10 +52,10 @@ from econode.exec.folders.reconciling import (
 from econode.exec.folders.scope import Scope
 from econode.exec.folders.sending.scanning import Scan, scan_project
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, encode_manifest
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes, encode_manifest
 from econode.problem import Problem
 from econode.project.filtering import Omission
-from econode.project.policy import Hold
+from econode.project.policy import HoldReason
 from econode.project.saved_models import name_set
 
 _WATCHED = (Omission.SECRET, Omission.HIDDEN, Omission.OTHER_IMAGE)
@@ -66,12 +66,12 @@ _GIT_STATE = (b"HEAD", b"index", b"logs/HEAD", b"packed-refs", b"refs/tags")
 
 class _Notes(msgspec.Struct):
     scope: Scope
-    git: dict[bytes, Entry]
+    git: dict[bytes, ManifestEntry]
     """The workspace's stand-ins for git."""
     git_stamps: list[Stamp] | None = None
     """Those of git's own files when the stand-ins were made; None if they tell nothing."""
     recipe: bytes = b""
-    changes: dict[bytes, Entry] = {}
+    changes: dict[bytes, ManifestEntry] = {}
     """The workspace's changes as they were last delivered, and the recipe of their manifest."""
     pending: set[bytes] = set()
     """The paths of edits that were sent, but not confirmed. The workspace may have any version."""
@@ -89,7 +89,7 @@ class _Notes(msgspec.Struct):
 class Edits:
     """`withheld` has the paths that stay at home, and are new or edited since the last step."""
 
-    entries: list[Entry]
+    entries: list[ManifestEntry]
     withheld: dict[bytes, Omission]
     stale: list[bytes]
     diverged: list[bytes]
@@ -108,7 +108,7 @@ class WorkspaceEnded(Problem):
 class Displaced(NamedTuple):
     """The workspace's versions that edits have replaced. Those without a `held` copy are `lost`."""
 
-    held: list[Held]
+    held: list[HeldChange]
     lost: set[bytes]
 
 
@@ -198,7 +198,7 @@ class WorkspaceFiles:
                 notes.pending - notes.git.keys(),
             )
             removed = {x for x in notes.withheld_stamps if not self._exists(x)}
-            home = Home(scan.entries, self._read_withheld(scan, common), removed)
+            home = HomeFiles(scan.entries, self._read_withheld(scan, common), removed)
         if baseline.is_delivered:
             detail = f"the workspace {self._job} has ended: it was closed, or idle for too long"
             raise WorkspaceEnded("not-found", detail)
@@ -240,7 +240,7 @@ class WorkspaceFiles:
             # The index forgets what stays, and an ignored folder may be too large to read again.
             with suppress(OSError, KeyError):
                 sent, status = common.sent[path], os.lstat(tree.locate(path))
-                facts = Kind.FILE, status.st_size, status.st_mtime_ns
+                facts = EntryKind.FILE, status.st_size, status.st_mtime_ns
                 is_same = facts == (sent.kind, count_bytes(sent.recipe), sent.modified_ns)
                 if is_same and not tree.is_behind_link(path):
                     return fingerprint(sent)
@@ -305,7 +305,9 @@ class WorkspaceFiles:
         self._save(notes)
         return Displaced(held, lost - {each.entry.path for each in held})
 
-    def _move_baseline(self, scope: Scope, scan: Scan, written: Mapping[bytes, Entry]) -> None:
+    def _move_baseline(
+        self, scope: Scope, scan: Scan, written: Mapping[bytes, ManifestEntry]
+    ) -> None:
         before = load_baseline(self._history, self._job)
         replaced = list_replaced({*before.sent, *before.overlay}, written)
         sent = {path: entry for path, entry in before.sent.items() if path not in replaced}
@@ -316,7 +318,7 @@ class WorkspaceFiles:
         terms = make_terms(scope, scan, before.terms.may_replace_data, before.terms.git_view)
         replace(before, terms=terms, sent=sent, overlay=overlay).save(self._history, self._job)
 
-    def _set_aside(self, written: Mapping[bytes, Entry], run: str) -> list[Held]:
+    def _set_aside(self, written: Mapping[bytes, ManifestEntry], run: str) -> list[HeldChange]:
         """Give held versions another run, so that the job's later deliveries leave them alone."""
         results = HeldResults(self.project)
         own = {x.entry.path: x for x in results.list_all() if x.run == self._job}
@@ -326,13 +328,13 @@ class WorkspaceFiles:
                 held,
                 run=run,
                 runs=[run],
-                reason=Hold.CHANGED,
+                reason=HoldReason.CHANGED,
                 counts=False,
                 set_root=b"",
                 is_replaced_by_edit=True,
             )
             for held in replaced
-            if held.entry.kind in (Kind.FILE, Kind.LINK) and results.exists(held)
+            if held.entry.kind in (EntryKind.FILE, EntryKind.LINK) and results.exists(held)
             if fingerprint(held.entry) != fingerprint(written.get(held.entry.path))
         ]
         results.save(kept)
@@ -340,21 +342,28 @@ class WorkspaceFiles:
         return kept
 
     def deliver(
-        self, seller: str, is_trusted: bool, recipe: bytes, changes: Sequence[Entry], get: Download
-    ) -> Report:
+        self,
+        seller: str,
+        is_trusted: bool,
+        recipe: bytes,
+        changes: Sequence[ManifestEntry],
+        get: Download,
+    ) -> DeliveryReport:
         """Deliver those of the workspace's changes that differ from the last delivery's."""
         notes = self._load()
         baseline: Baseline = load_baseline(self._history, self._job)
         if baseline.is_delivered:  # the workspace has ended, and all has come
-            return Report()
+            return DeliveryReport()
         settled = {entry.path for entry in changes if notes.changes.get(entry.path) == entry}
         news = [entry.path for entry in changes if entry.path not in settled]
         held = [x for x in HeldResults(self.project).list_all() if x.run == self._job]
         # A set is judged as a whole, and a file that was open here may arrive now.
         roots = {x.set_root for x in held if x.set_root}
         roots = {root for root in roots if any(_may_join(path, root) for path in news)}
-        settled -= {x.entry.path for x in held if x.set_root in roots or x.reason is Hold.OPEN}
-        delivery = Delivery(self.project, Run(self._job, seller, is_trusted, baseline))
+        settled -= {
+            x.entry.path for x in held if x.set_root in roots or x.reason is HoldReason.OPEN
+        }
+        delivery = Delivery(self.project, DeliveredRun(self._job, seller, is_trusted, baseline))
         delivery.deliver(changes, get, settled)
         notes.recipe = recipe
         notes.changes = {entry.path: entry for entry in changes}
@@ -370,14 +379,16 @@ def _may_join(path: bytes, set_root: bytes) -> bool:
     return path.startswith(set_root) or set_root == name_set(os.path.dirname(path))
 
 
-def _is_git_state(path: bytes, written: Mapping[bytes, Entry]) -> bool:
+def _is_git_state(path: bytes, written: Mapping[bytes, ManifestEntry]) -> bool:
     git, _ = split_path(path)
-    return bool(git) and (git not in written or written[git].kind is Kind.FOLDER)
+    return bool(git) and (git not in written or written[git].kind is EntryKind.FOLDER)
 
 
 def _compare_stand_ins(
-    before: Mapping[bytes, Entry], now: Mapping[bytes, Entry], pending: Collection[bytes]
-) -> dict[bytes, Entry]:
-    gone = (path for path in before.keys() - now.keys() if before[path].kind is Kind.FILE)
+    before: Mapping[bytes, ManifestEntry],
+    now: Mapping[bytes, ManifestEntry],
+    pending: Collection[bytes],
+) -> dict[bytes, ManifestEntry]:
+    gone = (path for path in before.keys() - now.keys() if before[path].kind is EntryKind.FILE)
     changed = {x: y for x, y in now.items() if x in pending or is_changed(y, before.get(x))}
-    return changed | {path: Entry(path, Kind.DELETED) for path in gone}
+    return changed | {path: ManifestEntry(path, EntryKind.DELETED) for path in gone}

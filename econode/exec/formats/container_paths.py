@@ -7,7 +7,7 @@ BASE_PARTS = (*SYSTEM_FOLDERS, "/etc", "/var")
 """The parts of a buyer's system that are mounted like an image. Its others are installations."""
 HOME = "/run/container/home"
 STAYED = "/run/container/stayed"
-"""Has a placeholder for each of `System.stayed`, named by its position there."""
+"""Has a placeholder for each of `ListedSystem.stayed`, named by its position there."""
 REPLACED_ETC_FILES = ("passwd", "group", "hosts", "hostname", "nsswitch.conf", "ld.so.preload")
 """A seller covers these files of an image with its own."""
 _RESERVED = (*SYSTEM_FOLDERS, "/etc", "/proc", "/sys", "/dev", "/run/container")

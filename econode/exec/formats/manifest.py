@@ -29,28 +29,30 @@ KEY_BYTES = _KEY.size
 _FORBIDDEN_NAMES = frozenset({b"", b".", b".."})
 
 
-class Kind(IntEnum):
+class EntryKind(IntEnum):
     FILE = 0
     FOLDER = 1
     LINK = 2
     DELETED = 3
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class ManifestEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One relative path. `content` is a file's recipe, or a link's target."""
 
     path: bytes
-    kind: Kind
+    kind: EntryKind
     content: bytes = b""
     mode: Annotated[int, msgspec.Meta(ge=0, le=0o777)] = 0
     modified_ns: Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)] = 0
 
     @property
     def recipe(self) -> bytes:
-        return self.content if self.kind is Kind.FILE else b""
+        return self.content if self.kind is EntryKind.FILE else b""
 
 
-_DECODER = msgspec.msgpack.Decoder(Annotated[list[Entry], msgspec.Meta(max_length=ENTRIES_MAX)])
+_DECODER = msgspec.msgpack.Decoder(
+    Annotated[list[ManifestEntry], msgspec.Meta(max_length=ENTRIES_MAX)]
+)
 
 
 def make_key(chunk: bytes | memoryview) -> bytes:
@@ -73,12 +75,12 @@ def count_bytes(recipe: bytes) -> int:
     return total
 
 
-def list_keys(entries: Iterable[Entry]) -> list[bytes]:
+def list_keys(entries: Iterable[ManifestEntry]) -> list[bytes]:
     """The distinct keys of the files' chunks, in order."""
     return list(dict.fromkeys(split_keys(b"".join(entry.recipe for entry in entries))))
 
 
-def describe_version(entry: Entry) -> bytes:
+def describe_version(entry: ManifestEntry) -> bytes:
     """A short digest of an entry's kind and content. Its time and its mode do not count."""
     return hashlib.sha256(bytes([entry.kind]) + entry.content).digest()[:20]
 
@@ -100,16 +102,16 @@ def check_size(recipe: bytes) -> None:
         )
 
 
-def encode_manifest(entries: Iterable[Entry]) -> bytes:
+def encode_manifest(entries: Iterable[ManifestEntry]) -> bytes:
     ordered = sorted(entries, key=attrgetter("path"))
     return msgspec.msgpack.encode(ordered) if ordered else b""
 
 
-def decode_manifest(data: bytes, has_folder_times: bool = False) -> list[Entry]:
+def decode_manifest(data: bytes, has_folder_times: bool = False) -> list[ManifestEntry]:
     """Decode entries that are sorted, distinct, and lie below no file or link. Raises
     InvalidSchema. Only a system's listing `has_folder_times`."""
     try:
-        entries: list[Entry] = _DECODER.decode(data) if data else []
+        entries: list[ManifestEntry] = _DECODER.decode(data) if data else []
     except (msgspec.DecodeError, RecursionError) as error:
         raise InvalidSchema(f"the manifest cannot be read: {error}") from None
     previous = b""
@@ -120,15 +122,15 @@ def decode_manifest(data: bytes, has_folder_times: bool = False) -> list[Entry]:
             raise InvalidSchema(f"expected sorted relative paths, got {entry.path[:80]!r}")
         previous = entry.path
         count_bytes(entry.recipe)  # raises for a malformed recipe
-        if entry.kind is Kind.LINK and not _is_valid_target(entry.content):
+        if entry.kind is EntryKind.LINK and not _is_valid_target(entry.content):
             raise InvalidSchema(f"the link {entry.path[:80]!r} has no valid target")
         # A folder sorts before its entries, so one check holds for all that follow in it.
         folder = entry.path.rpartition(b"/")[0]
-        if folder != checked_folder and entry.kind is not Kind.DELETED:
+        if folder != checked_folder and entry.kind is not EntryKind.DELETED:
             if not leaves.isdisjoint(list_parents(entry.path)):
                 raise InvalidSchema(f"{entry.path[:80]!r} lies below a file or a link")
             checked_folder = folder
-        if entry.kind in (Kind.FILE, Kind.LINK):
+        if entry.kind in (EntryKind.FILE, EntryKind.LINK):
             leaves.add(entry.path)
         elif entry.content or entry.mode or (entry.modified_ns and not has_folder_times):
             raise InvalidSchema(f"{entry.path[:80]!r} is no file, but has a file's fields")

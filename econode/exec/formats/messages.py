@@ -25,23 +25,23 @@ from econode.exec.formats.queue_messages import (
     ListQueue,
     QueueListing,
     RunId,
+    RunUsage,
     SetPause,
+    StageCounts,
     Survey,
-    Tally,
-    Usage,
     Withdraw,
     Withdrawn,
 )
 from econode.exec.formats.states import RunState
 from econode.exec.formats.steps import StepProgress, StepRequest
 from econode.exec.formats.streams import Segment, StreamRequest
-from econode.exec.formats.system_messages import Reads, Stocked, System, SystemRequest
+from econode.exec.formats.system_messages import ListedSystem, Reads, Stocked, SystemRequest
 from econode.formats.compression import compress_if_worthwhile, expand, read_plain_size
 from econode.problem import InvalidSchema
 
 FEATURE = "commands"
 INTERACTIVE_FEATURE = "terminals"
-WARE = hashlib.sha256(b"econode/commands/1").digest()
+PRODUCT = hashlib.sha256(b"econode/commands/1").digest()
 """The id under which sellers offer to run commands."""
 TERM_SECONDS = 60
 """The time between TERM and a planned kill."""
@@ -80,7 +80,7 @@ _Chunks = Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
 _Mounts = Annotated[tuple[tuple[bytes, bytes], ...], msgspec.Meta(max_length=INCLUDED_MOUNTS_MAX)]
 
 
-class Account(msgspec.Struct, frozen=True):
+class ImageUser(msgspec.Struct, frozen=True):
     """The user of an image. `users` and `groups` are the container's /etc/passwd and /etc/group."""
 
     name: Annotated[str, msgspec.Meta(min_length=1, max_length=256)]
@@ -157,9 +157,9 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The words that precede `argv`, also that of a member."""
     idle_s: _Count = 0
     """If set, the run is a workspace: it only takes steps, and ends after so long without one."""
-    system: System | None = None
+    system: ListedSystem | None = None
     """The buyer's own system or image, in place of the seller's system."""
-    account: Account | None = None
+    account: ImageUser | None = None
     """The user that an image's command runs as."""
     is_detached: bool = False
     """Whether nobody attends the run, so that it may begin anew after its seller's restart."""
@@ -210,10 +210,10 @@ class Outcome(msgspec.Struct, frozen=True):
     failure: _Text = ""
     changes: bytes | None = None
     leftovers: Leftovers = Leftovers()
-    tally: Tally | None = None
+    tally: StageCounts | None = None
     core_ms: _Count = 0
     is_lost: bool = False
-    usage: Usage | None = None
+    usage: RunUsage | None = None
     """Only the output of a single command's call has it."""
     has_met_limit: bool = False
     """Whether the `failure` is a limit that the order gave: time, memory, or a stayed setting."""
@@ -321,7 +321,7 @@ class Poll(msgspec.Struct, frozen=True, tag="poll"):
     known_pieces: _Count | None = None
 
 
-class Piece(msgspec.Struct, frozen=True, array_like=True):
+class FilePiece(msgspec.Struct, frozen=True, array_like=True):
     """The next `keys` of a changed file, whose chunks can be fetched before the outcome is known.
 
     It is only a hint: the outcome's manifest decides what the file holds.
@@ -354,7 +354,7 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     """For a poll that `wants_chunks`: those of the outcome's changes, if they are small."""
     phase_kind: _Text = ""
     """A `PhaseKind`, or empty."""
-    pieces: Annotated[tuple[Piece, ...], msgspec.Meta(max_length=PIECES_AT_ONCE)] = ()
+    pieces: Annotated[tuple[FilePiece, ...], msgspec.Meta(max_length=PIECES_AT_ONCE)] = ()
     """Those after the poll's `known_pieces`, while the seller stores an ended command's changes."""
 
     @property

@@ -36,7 +36,7 @@ _Key = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 _RunIds = Annotated[tuple[RunId, ...], msgspec.Meta(max_length=MEMBERS_AT_ONCE)]
 
 
-class Member(msgspec.Struct, frozen=True):
+class ArrayMember(msgspec.Struct, frozen=True):
     """One command of an array. Its `variables` and `manifest` are added to those of the order."""
 
     run: RunId
@@ -49,7 +49,7 @@ class Add(msgspec.Struct, frozen=True, tag="add"):
     """Adds commands to an array. After `is_last`, the sale ends with the last of its commands."""
 
     sale: RunId
-    members: Annotated[tuple[Member, ...], msgspec.Meta(max_length=MEMBERS_AT_ONCE)]
+    members: Annotated[tuple[ArrayMember, ...], msgspec.Meta(max_length=MEMBERS_AT_ONCE)]
     is_last: bool
 
 
@@ -122,7 +122,7 @@ class ListQueue(msgspec.Struct, frozen=True, tag="list-queue"):
     wants_prices: bool = False
 
 
-class Tally(msgspec.Struct, frozen=True):
+class StageCounts(msgspec.Struct, frozen=True):
     """The number of a sale's commands in each stage. Withdrawn ones are in none."""
 
     waiting: _Count = 0
@@ -147,13 +147,13 @@ class QueueEntry(msgspec.Struct, frozen=True, kw_only=True):
     borrows: bool
     memory_bytes: _Count
     gpus: _Count
-    tally: Tally
+    tally: StageCounts
     is_urgent: bool = False
     pause: Pause | None = None
     """With a pause, `reason` is about the waiting runs, even if others still run."""
 
 
-class PricePoint(msgspec.Struct, frozen=True, array_like=True):
+class RatePoint(msgspec.Struct, frozen=True, array_like=True):
     """A seller's rate and load from `age_ms` ago until the next point."""
 
     age_ms: _Count
@@ -168,10 +168,10 @@ class QueueListing(msgspec.Struct, frozen=True, tag="queue"):
     free_cores: _Count
     entries: Annotated[tuple[QueueEntry, ...], msgspec.Meta(max_length=ENTRIES_MAX)]
     omitted: _Count = 0
-    prices: Annotated[tuple[PricePoint, ...], msgspec.Meta(max_length=PRICE_POINTS_MAX)] = ()
+    prices: Annotated[tuple[RatePoint, ...], msgspec.Meta(max_length=PRICE_POINTS_MAX)] = ()
 
 
-class Usage(msgspec.Struct, frozen=True):
+class RunUsage(msgspec.Struct, frozen=True):
     """A run's CPU milliseconds and its peak memory in bytes, for each `step_ms` of `ran_ms`."""
 
     step_ms: Annotated[int, msgspec.Meta(ge=1, le=1 << 50)] = 1_000
@@ -191,4 +191,4 @@ class Inspection(msgspec.Struct, frozen=True, tag="inspection"):
     """A run's state and usage. It has no `state` if the seller does not have the run."""
 
     state: RunState | None = None
-    usage: Usage = Usage()
+    usage: RunUsage = RunUsage()

@@ -8,8 +8,8 @@ results are still fetched.
 REVISION = 7
 """The revision of this release."""
 REVISION_OF_OWN_FOLDERS = 7
-"""From here on, a seller knows `Order.scratch_folders`, `System.writable` and `System.stayed`, and
-freezes a detached run that lacks a file."""
+"""From here on, a seller knows `Order.scratch_folders`, `ListedSystem.writable` and
+`ListedSystem.stayed`, and freezes a detached run that lacks a file."""
 REVISION_MIN = 6
 """The least revision of a peer with which a new command is traded."""
 TOO_OLD = "runs a release of Econode before 0.7.0"

@@ -37,7 +37,7 @@ class SystemPart(msgspec.Struct, frozen=True, array_like=True):
         return make_key(self.listing)
 
 
-class System(msgspec.Struct, frozen=True):
+class ListedSystem(msgspec.Struct, frozen=True):
     """`links` are those in the root folder, such as /bin. `search_path` is the system's PATH.
 
     If it `is_attended`, the buyer supplies files as they are read. Otherwise it has sent all.
@@ -55,18 +55,18 @@ class System(msgspec.Struct, frozen=True):
     stayed: Annotated[tuple[_Path, ...], msgspec.Meta(max_length=STAYED_MAX)] = ()
 
 
-class ListedFile(msgspec.Struct, frozen=True, array_like=True):
+class SystemFileIndex(msgspec.Struct, frozen=True, array_like=True):
     listing_id: Annotated[bytes, msgspec.Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
     index: Annotated[int, msgspec.Meta(ge=0, lt=ENTRIES_MAX)]
 
 
-class Block(msgspec.Struct, frozen=True, array_like=True):
-    file: ListedFile
+class SystemBlock(msgspec.Struct, frozen=True, array_like=True):
+    file: SystemFileIndex
     number: _Count
     data: bytes
 
 
-_Files = Annotated[tuple[ListedFile, ...], msgspec.Meta(max_length=READS_AT_ONCE)]
+_Files = Annotated[tuple[SystemFileIndex, ...], msgspec.Meta(max_length=READS_AT_ONCE)]
 
 
 class Stock(msgspec.Struct, frozen=True, tag="stock"):
@@ -102,7 +102,7 @@ class Reads(msgspec.Struct, frozen=True, tag="reads"):
 class Supply(msgspec.Struct, frozen=True, tag="supply"):
     """Blocks for the seller to store, and the files that are no longer as they were listed."""
 
-    blocks: Annotated[list[Block], msgspec.Meta(max_length=READS_AT_ONCE)] = []
+    blocks: Annotated[list[SystemBlock], msgspec.Meta(max_length=READS_AT_ONCE)] = []
     changed: _Files = ()
 
 

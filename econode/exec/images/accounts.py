@@ -1,6 +1,6 @@
 """Works out an image's user as Docker does, from its `USER` and its own /etc/passwd."""
 
-from econode.exec.formats.messages import ACCOUNTS_BYTES_MAX, Account
+from econode.exec.formats.messages import ACCOUNTS_BYTES_MAX, ImageUser
 from econode.exec.images.cache import OpenImage
 from econode.exec.images.unpacking import BadImage
 
@@ -9,7 +9,7 @@ _STAND_IN_ID = 1_000
 _ID_MAX = (1 << 31) - 1
 
 
-def find_account(image: OpenImage) -> Account:
+def find_account(image: OpenImage) -> ImageUser:
     """Raises BadImage or OSError."""
     users, groups = (_read_table(image, name) for name in (b"etc/passwd", b"etc/group"))
     user, _, group = (image.settings.user or "0").partition(":")
@@ -27,7 +27,7 @@ def find_account(image: OpenImage) -> Account:
         groups.insert(0, [group_name, "x", str(gid), ""])
     if (rest := users[1:]) and users[0] == next((x for x in rest if x[2] == str(uid)), None):
         users = rest
-    return Account(name, uid, gid, home, _render(users), _render(groups))
+    return ImageUser(name, uid, gid, home, _render(users), _render(groups))
 
 
 def _read_table(image: OpenImage, path: bytes) -> list[list[str]]:

@@ -17,10 +17,10 @@ from pathlib import Path
 
 import msgspec
 
-from econode.exec.formats.manifest import Entry, Kind, count_bytes
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes
 from econode.exec.images.flattening import NO_CONTENT, Flattener
-from econode.exec.images.indexes import Settings, choose_image
-from econode.exec.images.sources import Source
+from econode.exec.images.indexes import ImageSettings, choose_image
+from econode.exec.images.sources import ImageSource
 from econode.exec.images.unpacking import Archive, BadImage, Budget
 from econode.machine.cache_folder import find_cache
 
@@ -37,8 +37,8 @@ class Image(msgspec.Struct, frozen=True):
     Those entries are cut into chunks. `block_recipes` has each content's recipe in blocks.
     """
 
-    settings: Settings
-    files: list[tuple[Entry, int]]
+    settings: ImageSettings
+    files: list[tuple[ManifestEntry, int]]
     size: int
     block_recipes: list[bytes]
 
@@ -56,10 +56,10 @@ class OpenImage:
         self.variables = {name: value for name, _, value in pairs if name}
 
     @cached_property
-    def _by_path(self) -> dict[bytes, tuple[Entry, int]]:
+    def _by_path(self) -> dict[bytes, tuple[ManifestEntry, int]]:
         return {file[0].path: file for file in self.files}
 
-    def find(self, path: bytes) -> tuple[Entry, int] | None:
+    def find(self, path: bytes) -> tuple[ManifestEntry, int] | None:
         """The entry to which a path leads in a container, after all links."""
         waiting = path.split(b"/")[::-1]
         names: list[bytes] = []
@@ -70,7 +70,7 @@ class OpenImage:
                 names = names[:-1] if name == b".." else names
             elif (found := self._by_path.get(b"/".join((*names, name)))) is None:
                 break
-            elif found[0].kind is Kind.LINK:
+            elif found[0].kind is EntryKind.LINK:
                 names = [] if found[0].content.startswith(b"/") else names
                 waiting += found[0].content.split(b"/")[::-1]
             else:
@@ -82,7 +82,7 @@ class OpenImage:
         (self.folder / _LISTING).unlink(missing_ok=True)
 
     def has_file(self, path: bytes) -> bool:
-        return (found := self.find(path)) is not None and found[0].kind is Kind.FILE
+        return (found := self.find(path)) is not None and found[0].kind is EntryKind.FILE
 
     def read_file(self, path: bytes, size_max: int) -> bytes:
         """The beginning of a file; empty if there is none."""
@@ -92,7 +92,7 @@ class OpenImage:
             return file.read(size_max)
 
 
-def flatten(source: Source, machine: str, folder: Path) -> Image:
+def flatten(source: ImageSource, machine: str, folder: Path) -> Image:
     """Write the contents of an image's files into an empty folder. Raises BadImage or OSError."""
     with tempfile.TemporaryDirectory(dir=folder) as scratch:
         settings, layers = choose_image(source.open(Path(scratch)), source.tag, machine)
@@ -114,7 +114,7 @@ def flatten(source: Source, machine: str, folder: Path) -> Image:
 
 
 def open_image(
-    source: Source, machine: str, cleanup: ExitStack, announce: Callable[[], None]
+    source: ImageSource, machine: str, cleanup: ExitStack, announce: Callable[[], None]
 ) -> OpenImage:
     """An image whose folder stays until `cleanup`. Raises BadImage or OSError.
 

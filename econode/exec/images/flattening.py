@@ -12,7 +12,13 @@ from pathlib import Path
 from typing import IO
 
 from econode.exec.folders.chunking import cut_stream
-from econode.exec.formats.manifest import DEPTH_MAX, Entry, Kind, is_valid_path, make_key
+from econode.exec.formats.manifest import (
+    DEPTH_MAX,
+    EntryKind,
+    ManifestEntry,
+    is_valid_path,
+    make_key,
+)
 from econode.exec.formats.system_messages import BLOCK_BYTES
 from econode.exec.images.unpacking import Archive, BadImage, Budget, explain_damage
 
@@ -29,7 +35,7 @@ _SECONDS_MAX = 1 << 33
 class _Node:
     """`layer` is the last one that has written this node, or one below it."""
 
-    kind: Kind
+    kind: EntryKind
     layer: int
     content: bytes = b""
     mode: int = 0
@@ -46,7 +52,7 @@ class Flattener:
     def __init__(self, folder: Path, budget: Budget) -> None:
         self._folder = folder
         self._budget = budget
-        self._root = _Node(Kind.FOLDER, 0)
+        self._root = _Node(EntryKind.FOLDER, 0)
         self._layer = 0
         self._files_written = 0
         self.block_recipes: list[bytes] = []
@@ -68,14 +74,14 @@ class Flattener:
         elif name.startswith(_WHITEOUT):
             self._hide_child(folder, name.removeprefix(_WHITEOUT))
         elif member.isdir():
-            if name not in folder.children or folder.children[name].kind is not Kind.FOLDER:
-                folder.children[name] = _Node(Kind.FOLDER, self._layer)
+            if name not in folder.children or folder.children[name].kind is not EntryKind.FOLDER:
+                folder.children[name] = _Node(EntryKind.FOLDER, self._layer)
             folder.children[name].layer = self._layer
         elif member.issym():
             target = _encode(member.linkname)
             if not 0 < len(target) <= _TARGET_BYTES_MAX or b"\0" in target:
                 raise BadImage(f"its link {member.name[:80]!r} has no valid target")
-            folder.children[name] = _Node(Kind.LINK, self._layer, target)
+            folder.children[name] = _Node(EntryKind.LINK, self._layer, target)
         elif member.islnk():
             folder.children[name] = self._copy_linked(member)
         elif content is not None:
@@ -93,15 +99,15 @@ class Flattener:
             node = lineage[-1].children.get(name)
             if name == b"..":
                 del lineage[max(1, len(lineage) - 1) :]
-            elif node is not None and node.kind is Kind.LINK:
+            elif node is not None and node.kind is EntryKind.LINK:
                 links += 1
                 waiting += [x for x in node.content.split(b"/")[::-1] if x not in (b"", b".")]
                 if node.content.startswith(b"/"):
                     del lineage[1:]
             else:
-                if node is None or node.kind is not Kind.FOLDER:
+                if node is None or node.kind is not EntryKind.FOLDER:
                     self._budget.add(0, entries=1)
-                    node = lineage[-1].children[name] = _Node(Kind.FOLDER, self._layer)
+                    node = lineage[-1].children[name] = _Node(EntryKind.FOLDER, self._layer)
                 node.layer = self._layer
                 lineage.append(node)
             if links > _LINKS_MAX or len(waiting) > _STEPS_MAX or len(lineage) > DEPTH_MAX:
@@ -126,13 +132,15 @@ class Flattener:
     def _copy_linked(self, member: tarfile.TarInfo) -> _Node:
         *names, name = _split(member.linkname) or [b""]
         node = self._find_folder(names).children.get(name)
-        if node is None or node.kind is Kind.FOLDER:
+        if node is None or node.kind is EntryKind.FOLDER:
             raise BadImage(f"its hard link {member.name[:80]!r} leads to no file of the image")
         return _Node(node.kind, self._layer, node.content, node.mode, node.modified_ns, node.number)
 
     def _store(self, member: tarfile.TarInfo, content: IO[bytes]) -> _Node:
         seconds = member.mtime if 0 <= member.mtime < _SECONDS_MAX else 0
-        node = _Node(Kind.FILE, self._layer, b"", member.mode & 0o777, int(seconds * 10**6) * 1_000)
+        node = _Node(
+            EntryKind.FILE, self._layer, b"", member.mode & 0o777, int(seconds * 10**6) * 1_000
+        )
         if member.size:
             node.number = self._files_written
             self._files_written += 1
@@ -151,7 +159,7 @@ class Flattener:
             node.content = b"".join(keys)
         return node
 
-    def finish(self) -> list[tuple[Entry, int]]:
+    def finish(self) -> list[tuple[ManifestEntry, int]]:
         """Each entry with the number of its content. Deletes the contents that are hidden."""
         found = list(_list_entries(self._root, b""))
         for number in set(range(self._files_written)) - {number for _, number in found}:
@@ -159,7 +167,7 @@ class Flattener:
         return found
 
 
-def _list_entries(folder: _Node, prefix: bytes) -> Iterator[tuple[Entry, int]]:
+def _list_entries(folder: _Node, prefix: bytes) -> Iterator[tuple[ManifestEntry, int]]:
     """A manifest has no hard links. BusyBox has hundreds, so in one folder they turn symbolic."""
     first_names: dict[int, bytes] = {}
     for name, node in folder.children.items():
@@ -167,9 +175,9 @@ def _list_entries(folder: _Node, prefix: bytes) -> Iterator[tuple[Entry, int]]:
         if not is_valid_path(path):
             raise BadImage(f"its path {path[:80]!r} is too long")
         if node.number != NO_CONTENT and first_names.setdefault(node.number, name) != name:
-            yield Entry(path, Kind.LINK, first_names[node.number]), NO_CONTENT
+            yield ManifestEntry(path, EntryKind.LINK, first_names[node.number]), NO_CONTENT
             continue
-        yield Entry(path, node.kind, node.content, node.mode, node.modified_ns), node.number
+        yield ManifestEntry(path, node.kind, node.content, node.mode, node.modified_ns), node.number
         yield from _list_entries(node, path + b"/")
 
 

@@ -20,7 +20,7 @@ _NAME_ANNOTATIONS = ("org.opencontainers.image.ref.name", "io.containerd.image.n
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z")]
 
 
-class Settings(msgspec.Struct, frozen=True, rename="pascal"):
+class ImageSettings(msgspec.Struct, frozen=True, rename="pascal"):
     env: list[_Text] | None = None
     entrypoint: list[_Text] | None = None
     cmd: list[_Text] | None = None
@@ -35,7 +35,7 @@ class _Layers(msgspec.Struct):
 class _Configuration(msgspec.Struct):
     architecture: str = "unknown"
     os: str = "unknown"
-    config: Settings | None = None
+    config: ImageSettings | None = None
     rootfs: _Layers = msgspec.field(default_factory=_Layers)
 
 
@@ -68,18 +68,18 @@ class _Candidate(NamedTuple):
     layers: Sequence[str]
 
 
-class Layer(NamedTuple):
+class ImageLayer(NamedTuple):
     blob: Blob
     digest: str
     """That of the uncompressed archive."""
 
 
-class Chosen(NamedTuple):
-    settings: Settings
-    layers: list[Layer]
+class ChosenImage(NamedTuple):
+    settings: ImageSettings
+    layers: list[ImageLayer]
 
 
-def choose_image(locate: Locate, tag: str, machine: str) -> Chosen:
+def choose_image(locate: Locate, tag: str, machine: str) -> ChosenImage:
     """The image for Linux on a processor; on any, if that is empty. Raises BadImage, OSError."""
     candidates = _list_candidates(locate)
     known_tags = ", ".join(sorted({name[:80] for x in candidates for name in x.tags})[:10])
@@ -110,8 +110,10 @@ def choose_image(locate: Locate, tag: str, machine: str) -> Chosen:
     digests = found.rootfs.diff_ids or []
     if len(digests) != len(candidate.layers):
         raise BadImage(f"expected {len(digests)} layers, got {len(candidate.layers)}")
-    layers = [Layer(_require(locate, x), y) for x, y in zip(candidate.layers, digests, strict=True)]
-    return Chosen(found.config or Settings(), layers)
+    layers = [
+        ImageLayer(_require(locate, x), y) for x, y in zip(candidate.layers, digests, strict=True)
+    ]
+    return ChosenImage(found.config or ImageSettings(), layers)
 
 
 def _has_tag(name: str, tag: str) -> bool:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 
 from econode.exec.folders.project import SECRET_SEARCH_BYTES
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 from econode.exec.images.cache import OpenImage
 from econode.project.environment_secrets import Secrets, contains_credentials, is_secret_variable
 from econode.project.file_kinds import has_source_suffix
@@ -68,10 +68,10 @@ def _is_secret(name: str, value: str, secrets: Secrets, tops: set[bytes]) -> boo
     return is_secret_variable(name, value, secrets)
 
 
-def _has_private_name(entry: Entry, name: bytes) -> bool:
+def _has_private_name(entry: ManifestEntry, name: bytes) -> bool:
     if is_key_file(name) or judge_name(name) is Omission.VERSION_CONTROL:
         return True
-    is_data = entry.kind is Kind.FILE and not has_source_suffix(os.fsdecode(name))
+    is_data = entry.kind is EntryKind.FILE and not has_source_suffix(os.fsdecode(name))
     return is_data and judge_name(name) is Omission.SECRET
 
 
@@ -98,7 +98,7 @@ def list_secret_files(image: OpenImage, own_home: bytes = b"") -> list[bytes]:
         else:
             is_private = folder in homes
             is_secret = entry.path in credentials or (is_private and _has_private_name(entry, name))
-        if is_secret and (entry.content or entry.kind is Kind.FOLDER):
+        if is_secret and (entry.content or entry.kind is EntryKind.FOLDER):
             found.append(entry.path)
     return [path for path in found if set(found).isdisjoint(list_parents(path))]
 

@@ -28,7 +28,7 @@ _SIF_REMEDY = (
 )
 
 
-class Source(ABC):
+class ImageSource(ABC):
     """`name` is common to all versions of an image, and `version` changes with its content."""
 
     name: str
@@ -44,7 +44,7 @@ class Source(ABC):
         """Make the image's parts readable. Raises BadImage or OSError."""
 
 
-class _Layout(Source):
+class _Layout(ImageSource):
     def __init__(self, path: str, tag: str) -> None:
         self._folder = Path(path)
         self.name = f"{path}:{tag}".removesuffix(":")
@@ -61,7 +61,7 @@ class _Layout(Source):
         return self._locate
 
 
-class _ArchiveFile(Source):
+class _ArchiveFile(ImageSource):
     def __init__(self, path: str, tag: str) -> None:
         self._path = path
         self.name = f"{path}:{tag}".removesuffix(":")
@@ -78,7 +78,7 @@ class _ArchiveFile(Source):
             return extract_parts(file, scratch, Budget(self.stored_bytes), Path(self._path))
 
 
-class _EngineImage(Source):
+class _EngineImage(ImageSource):
     def __init__(self, engine: str, name: str, image_id: str, size: int) -> None:
         self.least_bytes = size
         self._engine = engine
@@ -129,7 +129,7 @@ def extract_parts(
     return lambda name: blobs.get(links.get(name, name))
 
 
-def find_source(typed: str) -> Source:
+def find_source(typed: str) -> ImageSource:
     """Raises BadImage or OSError."""
     text = os.path.expanduser(typed)
     is_path = bool(_LOOKS_LIKE_PATH.search(typed))
@@ -143,7 +143,7 @@ def find_source(typed: str) -> Source:
     return _ask_engines(typed)
 
 
-def _ask_engines(name: str) -> Source:
+def _ask_engines(name: str) -> ImageSource:
     engines = list(filter(shutil.which, _ENGINES))
     if not engines:
         remedy = "name an OCI layout, or an archive from `docker save`"

@@ -13,17 +13,17 @@ from econode.exec.describe.options import Options
 from econode.exec.display import Display
 from econode.exec.folders.project import Project
 from econode.exec.folders.scope import is_within
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.surveying import preview_project
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 from econode.exec.inputs.patterns import list_matches, resolve_start
 from econode.exec.inputs.placeholders import fill_placeholders
-from econode.exec.inputs.sources import Input, list_hints, make_inputs, read_inputs
+from econode.exec.inputs.sources import EachInput, list_hints, make_inputs, read_inputs
 from econode.problem import Problem
 from econode.text.wording import flag
 
 
-def read_checked(options: Options, consent: Consent, display: Display) -> list[Input]:
+def read_checked(options: Options, consent: FolderConsent, display: Display) -> list[EachInput]:
     """The inputs of a sweep, once each is known to fit its command. Raises Problem."""
     inputs = _read_given(options, consent)
     for number, (text, columns) in enumerate(inputs, 1):
@@ -33,7 +33,7 @@ def read_checked(options: Options, consent: Consent, display: Display) -> list[I
     return inputs
 
 
-def _read_given(options: Options, consent: Consent) -> list[Input]:
+def _read_given(options: Options, consent: FolderConsent) -> list[EachInput]:
     source = options.each
     assert source is not None
     if options.interface is Interface.MCP:
@@ -43,7 +43,9 @@ def _read_given(options: Options, consent: Consent) -> list[Input]:
     return make_inputs(source)
 
 
-def _read_confined(source: str | Sequence[str], options: Options, consent: Consent) -> list[Input]:
+def _read_confined(
+    source: str | Sequence[str], options: Options, consent: FolderConsent
+) -> list[EachInput]:
     """A file or a match counts only if it goes to partners. So no response tells of any other."""
     if not isinstance(source, str):
         inputs = make_inputs(source)
@@ -54,7 +56,7 @@ def _read_confined(source: str | Sequence[str], options: Options, consent: Conse
         resolved = resolve_start(source, scope)
         is_file = not has_magic(source)
         entry = sent.get(scope.to_relative(resolved or os.path.abspath(os.fsencode(source))))
-        if entry is not None and entry.kind is Kind.FILE and (is_file or not resolved):
+        if entry is not None and entry.kind is EntryKind.FILE and (is_file or not resolved):
             inputs = read_inputs(source, options.argv)
         else:
             kinds = {path: each.kind for path, each in sent.items()}

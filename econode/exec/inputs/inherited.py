@@ -15,15 +15,15 @@ from econode.exec.describe.options import Options
 from econode.exec.folders.scope import Scope
 from econode.exec.folders.sending.shipment import Shipment
 from econode.exec.formats.manifest import (
-    Entry,
-    Kind,
+    EntryKind,
+    ManifestEntry,
     count_bytes,
     list_parents,
     split_keys,
 )
 from econode.exec.inputs.patterns import find_start, list_matches, resolve_start
 from econode.exec.inputs.placeholders import fill_placeholders
-from econode.exec.inputs.sources import Input, parse_inputs, require_inputs
+from econode.exec.inputs.sources import EachInput, parse_inputs, require_inputs
 from econode.problem import Problem
 from econode.schemas.starts import TABLE_BYTES_MAX, InputSource
 from econode.schemas.sweeps import SWEEP_INPUTS_MAX, SweepInput
@@ -55,7 +55,7 @@ def add_base(source: InputSource, shipment: Shipment) -> InputSource:
     """The source with the table, or the matches, in a follower's snapshot. Raises Problem."""
     each, scope = _read_place(source)
     path = find_table(source)
-    if (entry := shipment.entries.get(path)) and entry.kind is Kind.FILE:
+    if (entry := shipment.entries.get(path)) and entry.kind is EntryKind.FILE:
         _check_size(each, count_bytes(entry.recipe))
         table = b"".join(shipment.open_chunks([entry]).read(split_keys(entry.recipe)))
         return replace(source, table=table, matches=())
@@ -69,13 +69,15 @@ def add_base(source: InputSource, shipment: Shipment) -> InputSource:
     _refuse_inner_links(source, kinds)
     texts = list_matches(each, scope, kinds, source.resolved)
     matches = [_locate_match(source, text) for text in texts]
-    return replace(source, table=None, matches=tuple((x, kinds[x] is Kind.FOLDER) for x in matches))
+    return replace(
+        source, table=None, matches=tuple((x, kinds[x] is EntryKind.FOLDER) for x in matches)
+    )
 
 
-def _refuse_inner_links(source: InputSource, kinds: Mapping[bytes, Kind]) -> None:
+def _refuse_inner_links(source: InputSource, kinds: Mapping[bytes, EntryKind]) -> None:
     """The node matches a list of paths, in which a link has no content."""
     each, scope = _read_place(source)
-    links = {path for path, kind in kinds.items() if kind is Kind.LINK}
+    links = {path for path, kind in kinds.items() if kind is EntryKind.LINK}
     folder = os.fsdecode(scope.working_folder)
     for text in iglob(each, root_dir=folder, recursive=True) if links else ():
         if link := next(filter(links.__contains__, list_parents(_locate_match(source, text))), b""):
@@ -98,7 +100,9 @@ def find_table(source: InputSource) -> bytes:
 
 
 def list_commands(
-    source: InputSource, changes: Mapping[bytes, Entry], read: Callable[[Entry], bytes]
+    source: InputSource,
+    changes: Mapping[bytes, ManifestEntry],
+    read: Callable[[ManifestEntry], bytes],
 ) -> list[SweepInput]:
     """The command for each input after the predecessors' `changes`, whose files `read` gives.
 
@@ -128,31 +132,36 @@ def encode_command(
 
 
 def _read_inherited(
-    source: InputSource, changes: Mapping[bytes, Entry], read: Callable[[Entry], bytes]
-) -> list[Input]:
+    source: InputSource,
+    changes: Mapping[bytes, ManifestEntry],
+    read: Callable[[ManifestEntry], bytes],
+) -> list[EachInput]:
     each, scope = _read_place(source)
     table = source.table
     if (changed := changes.get(find_table(source))) is not None:
-        if changed.kind is Kind.LINK:
+        if changed.kind is EntryKind.LINK:
             raise Problem("no-input", f"expected a file in {each}, got a link")
         _check_size(each, count_bytes(changed.recipe))
-        table = read(changed) if changed.kind is Kind.FILE else None
+        table = read(changed) if changed.kind is EntryKind.FILE else None
     if table is not None:
         argv = list(map(os.fsdecode, source.argv))
         return parse_inputs(table, each, argv, source.has_columns)
     if source.has_columns or not (has_magic(each) or source.matches or changed):
         raise Problem("no-input", f"the jobs before it have left no file {each}")
-    kinds = {path: Kind.FOLDER if is_folder else Kind.FILE for path, is_folder in source.matches}
+    kinds = {
+        path: EntryKind.FOLDER if is_folder else EntryKind.FILE
+        for path, is_folder in source.matches
+    }
     kinds |= dict(_list_kinds(changes))
-    present = {path: kind for path, kind in kinds.items() if kind is not Kind.DELETED}
+    present = {path: kind for path, kind in kinds.items() if kind is not EntryKind.DELETED}
     return require_inputs(list_matches(each, scope, present, source.resolved), each)
 
 
-def _list_kinds(changes: Mapping[bytes, Entry]) -> Iterator[tuple[bytes, Kind]]:
+def _list_kinds(changes: Mapping[bytes, ManifestEntry]) -> Iterator[tuple[bytes, EntryKind]]:
     yield from ((path, entry.kind) for path, entry in changes.items())
     for path, entry in changes.items():
-        if entry.kind is not Kind.DELETED:
-            yield from ((parent, Kind.FOLDER) for parent in list_parents(path))
+        if entry.kind is not EntryKind.DELETED:
+            yield from ((parent, EntryKind.FOLDER) for parent in list_parents(path))
 
 
 def _read_place(source: InputSource) -> tuple[str, Scope]:

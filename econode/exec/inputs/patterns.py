@@ -7,7 +7,7 @@ from glob import has_magic
 from itertools import takewhile
 
 from econode.exec.folders.scope import Scope, is_within
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 
 
 def find_start(pattern: str, scope: Scope) -> bytes | None:
@@ -24,7 +24,7 @@ def resolve_start(pattern: str, scope: Scope) -> bytes:
 
 
 def list_matches(
-    pattern: str, scope: Scope, kinds: Mapping[bytes, Kind], resolved: bytes = b""
+    pattern: str, scope: Scope, kinds: Mapping[bytes, EntryKind], resolved: bytes = b""
 ) -> list[str]:
     """The sorted matches among the paths in `kinds`, spelled as the pattern spells its start."""
     start = scope.to_relative(resolved) if resolved else find_start(pattern, scope)
@@ -39,7 +39,7 @@ def list_matches(
         if not (path == start or path.startswith(prefix)):
             continue
         names = os.fsdecode(path[len(prefix) :]).split("/") if path != start else []
-        is_folder = kind is Kind.FOLDER
+        is_folder = kind is EntryKind.FOLDER
         parts = wildcards if is_folder else for_files
         if _matches(parts, names) and (is_folder or not wants_folder):
             text = os.path.join(

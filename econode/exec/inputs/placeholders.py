@@ -10,7 +10,7 @@ from typing import NamedTuple
 from econode.exec.inputs import limits, programs
 from econode.exec.inputs.limits import Limit
 from econode.exec.inputs.markers import MARKER, make_marker
-from econode.exec.inputs.tables import Row
+from econode.exec.inputs.tables import TableRow
 from econode.problem import Problem
 from econode.text.wording import flag
 
@@ -126,7 +126,7 @@ def _mark(argv: Sequence[str], used: Sequence[str]) -> tuple[list[str], list[str
 
 def _name_column_variables(columns: Mapping[str, str]) -> dict[str, str]:
     """The environment variable of each column. A name shares the variable of its number."""
-    numbers = columns.layout.numbers if isinstance(columns, Row) else {}
+    numbers = columns.layout.numbers if isinstance(columns, TableRow) else {}
     return {key: f"ECONODE_COLUMN_{number}" for key, number in numbers.items()}
 
 

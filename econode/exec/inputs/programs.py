@@ -82,7 +82,7 @@ _OPTIONS_WITH_PAIR = ("--arg", "--argjson", "--slurpfile", "--rawfile")
 """The options of jq that take a name and a value."""
 
 
-class Script(NamedTuple):
+class ShellScript(NamedTuple):
     """The word of a command that is a POSIX shell's script."""
 
     position: int
@@ -91,10 +91,10 @@ class Script(NamedTuple):
     """Whether the shell certainly runs, and with the variables that the command was given."""
 
 
-class Reading(NamedTuple):
+class CommandCode(NamedTuple):
     """The code in a command. `limits` has none for the `scripts`."""
 
-    scripts: list[Script]
+    scripts: list[ShellScript]
     limits: list[Limit]
     stdin_kinds: list[str]
     """The kind of code that each interpreter reads from standard input."""
@@ -107,9 +107,9 @@ class _Arguments(NamedTuple):
     reads_stdin: bool
 
 
-def read_command(words: Sequence[str]) -> Reading:
+def read_command(words: Sequence[str]) -> CommandCode:
     """Find a command's code. Any word may be a program, since an unknown one may run it."""
-    reading = Reading([], [], [])
+    reading = CommandCode([], [], [])
     start = find_program(words)
     for index, word in enumerate(words):
         name = os.path.basename(word)
@@ -193,7 +193,7 @@ def _find_language(name: str) -> _Language | None:
     return next((x for x in _LANGUAGES if re.fullmatch(rf"(?:{x.names})[0-9.]*", name)), None)
 
 
-def _read_shell(words: Sequence[str], start: int, is_certain: bool, reading: Reading) -> None:
+def _read_shell(words: Sequence[str], start: int, is_certain: bool, reading: CommandCode) -> None:
     """Read a shell's options as POSIX defines them: with -c, the first operand is the script."""
     shell = os.path.basename(words[start])
     letters = ""
@@ -215,7 +215,7 @@ def _read_shell(words: Sequence[str], start: int, is_certain: bool, reading: Rea
     operand = words[index] if index < len(words) else ""
     if "c" in letters and operand:
         is_cleared = _CLEARS_VARIABLES.search(" ".join(words[: start + 1]))
-        reading.scripts.append(Script(index, shell, is_certain and not is_cleared))
+        reading.scripts.append(ShellScript(index, shell, is_certain and not is_cleared))
     elif is_certain and ("s" in letters or operand in ("", "/dev/stdin")):
         reading.stdin_kinds.append("line")
     elif is_certain and (match := MARKER.match(operand)):
@@ -223,7 +223,7 @@ def _read_shell(words: Sequence[str], start: int, is_certain: bool, reading: Rea
 
 
 def _read_interpreter(
-    name: str, language: _Language, words: Sequence[str], is_certain: bool, reading: Reading
+    name: str, language: _Language, words: Sequence[str], is_certain: bool, reading: CommandCode
 ) -> None:
     arguments = _split_arguments(language, words)
     place = f"in the code of {name}"

@@ -13,7 +13,7 @@ from tree_sitter import Node
 from econode.exec.inputs import limits, programs
 from econode.exec.inputs.limits import Limit, Values, limit_all
 from econode.exec.inputs.markers import MARKER, make_marker
-from econode.exec.inputs.shell_syntax import Syntax
+from econode.exec.inputs.shell_syntax import ShellSyntax
 
 _ARITHMETIC = "in arithmetic"
 _AS_NAME = "where the shell reads a variable's name"
@@ -41,7 +41,7 @@ def is_arithmetic(node: Node) -> bool:
     return is_in_loop and node.type not in ("do_group", "compound_statement")
 
 
-def limit_evaluated(syntax: Syntax) -> list[Limit]:
+def limit_evaluated(syntax: ShellSyntax) -> list[Limit]:
     """The limits of the markers in an understood script."""
     finder = _Finder(syntax)
     for node in syntax.walk(syntax.root):
@@ -55,7 +55,7 @@ def limit_evaluated(syntax: Syntax) -> list[Limit]:
 class _Finder:
     """Collects the limits of markers, and the variables that the script evaluates."""
 
-    def __init__(self, syntax: Syntax) -> None:
+    def __init__(self, syntax: ShellSyntax) -> None:
         self._syntax = syntax
         self._has_maps = re.search(r"\b(declare|local|typeset) +-\w*A", syntax.text) is not None
         self._assigned: dict[str, list[str]] = {}

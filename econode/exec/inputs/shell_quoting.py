@@ -13,7 +13,7 @@ from econode.exec.inputs import limits
 from econode.exec.inputs.limits import Limit, Values
 from econode.exec.inputs.markers import MARKER
 from econode.exec.inputs.shell_evaluation import is_arithmetic, limit_evaluated
-from econode.exec.inputs.shell_syntax import HereDocument, Syntax
+from econode.exec.inputs.shell_syntax import HereDocument, ShellSyntax
 
 _BARE = "${%s}"
 _QUOTED = '"${%s}"'
@@ -41,7 +41,7 @@ class Rewriting(NamedTuple):
 
 
 def rewrite_script(text: str, shell: str, gets_variables: bool) -> Rewriting:
-    syntax = Syntax(text, shell)
+    syntax = ShellSyntax(text, shell)
     writer = _Writer(syntax)
     if not syntax.is_understood():
         writer.fill_text(0, len(text), "in a script whose syntax Econode cannot follow")
@@ -57,7 +57,7 @@ def rewrite_script(text: str, shell: str, gets_variables: bool) -> Rewriting:
 class _Writer:
     """Collects the reference or the limit of each marker."""
 
-    def __init__(self, syntax: Syntax) -> None:
+    def __init__(self, syntax: ShellSyntax) -> None:
         self._syntax = syntax
         self._text = syntax.text
         self._edits: list[tuple[int, int, str]] = []

@@ -47,7 +47,7 @@ class HereDocument(NamedTuple):
     is_quoted: bool
 
 
-class Syntax:
+class ShellSyntax:
     """A script with its tree. A node's byte offsets are positions in `text`."""
 
     def __init__(self, text: str, shell: str) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from econode.exec.inputs.placeholders import NO_COLUMNS, list_braced_words
-from econode.exec.inputs.tables import COLUMN_NUMBER, Row, fit_locale, parse_table, split_names
+from econode.exec.inputs.tables import COLUMN_NUMBER, TableRow, fit_locale, parse_table, split_names
 from econode.plain_text import to_utf8
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
@@ -23,7 +23,7 @@ _SIMILARITY_MIN = 0.75
 """The `difflib` ratio from which a word in braces counts as a misspelled column name."""
 
 
-class Input(NamedTuple):
+class EachInput(NamedTuple):
     """One input of `--each`: a line, a path, or a row of a table."""
 
     text: str
@@ -32,7 +32,7 @@ class Input(NamedTuple):
     """The row's values by "1", "2", ... and by header name. Empty without --columns."""
 
 
-def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> list[Input]:
+def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> list[EachInput]:
     """The lines or rows of a file or of standard input (-), or the matches of a pattern.
 
     Raises Problem.
@@ -52,12 +52,14 @@ def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> 
     return require_inputs([f"./{path}" if path.startswith("-") else path for path in paths], source)
 
 
-def parse_inputs(data: bytes, source: str, argv: Sequence[str], has_columns: bool) -> list[Input]:
+def parse_inputs(
+    data: bytes, source: str, argv: Sequence[str], has_columns: bool
+) -> list[EachInput]:
     """The lines or rows in the content of the file `source`. Raises Problem."""
     if has_columns:
         name = "standard input" if source == "-" else source
         rows = parse_table(data, name, list_braced_words(argv))
-        return [Input(row.format_line(), row) for row in rows]
+        return [EachInput(row.format_line(), row) for row in rows]
     data = to_utf8(data)
     if b"\0" in data:
         detail = f"expected lines of text in {source}, got binary data"
@@ -65,18 +67,18 @@ def parse_inputs(data: bytes, source: str, argv: Sequence[str], has_columns: boo
     return require_inputs([os.fsdecode(x) for x in data.splitlines() if x.strip()], source)
 
 
-def require_inputs(texts: Sequence[str], source: str) -> list[Input]:
+def require_inputs(texts: Sequence[str], source: str) -> list[EachInput]:
     if not texts:
         detail = f"expected a pattern with matches, or a file of lines, got {source!r}"
         raise Problem("no-input", detail, where=flag("--each"))
     return make_inputs(texts)
 
 
-def make_inputs(texts: Iterable[str]) -> list[Input]:
-    return [Input(fit_locale(text), NO_COLUMNS) for text in texts]
+def make_inputs(texts: Iterable[str]) -> list[EachInput]:
+    return [EachInput(fit_locale(text), NO_COLUMNS) for text in texts]
 
 
-def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) -> list[Text]:
+def list_hints(argv: Sequence[str], inputs: Sequence[EachInput], has_columns: bool) -> list[Text]:
     """Lines that tell the user how the table was read, and which placeholders stay unfilled."""
     if not inputs:
         return []
@@ -93,7 +95,7 @@ def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) 
         ]
     header = [key for key in columns if not COLUMN_NUMBER.fullmatch(key)]
     notes: Sequence[str] = []
-    if isinstance(columns, Row):  # a short first row lacks some names
+    if isinstance(columns, TableRow):  # a short first row lacks some names
         header = [key for key in columns.layout.numbers if not COLUMN_NUMBER.fullmatch(key)]
         notes = columns.layout.notes
     unknown = [word for word in words if word not in columns]

@@ -38,7 +38,7 @@ _QUOTE_REMEDY = 'put the whole value in quotes, and write each quote inside it a
 _SAVE_REMEDY = 'save the sheet as "CSV UTF-8", and give that file to ' + flag("--each")
 
 
-class Layout(NamedTuple):
+class TableLayout(NamedTuple):
     """The properties that all rows of a table share."""
 
     numbers: Mapping[str, int]
@@ -47,12 +47,12 @@ class Layout(NamedTuple):
     """Hints about the choices made in parsing the file."""
 
 
-class Row(Mapping[str, str]):
+class TableRow(Mapping[str, str]):
     """A row's values, by column number and by header name."""
 
     __slots__ = ("_values", "layout")
 
-    def __init__(self, values: Sequence[str], layout: Layout) -> None:
+    def __init__(self, values: Sequence[str], layout: TableLayout) -> None:
         self._values = values
         self.layout = layout
 
@@ -85,7 +85,7 @@ class _Record(NamedTuple):
     values: tuple[str, ...]
 
 
-def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[Row]:
+def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[TableRow]:
     """The data rows of a table. `keys` are the words that the command has in braces.
 
     Raises Problem, also if a row lacks a column that the command uses.
@@ -118,8 +118,8 @@ def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[Row]:
     for number, name in enumerate(header, 1):
         if name and not COLUMN_NUMBER.fullmatch(name):
             numbers.setdefault(name, number)
-    layout = Layout(numbers, notes)
-    return [Row(record.values[:width], layout) for record in records]
+    layout = TableLayout(numbers, notes)
+    return [TableRow(record.values[:width], layout) for record in records]
 
 
 def fit_locale(text: str) -> str:

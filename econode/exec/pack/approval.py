@@ -4,14 +4,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from econode.exec.describe.options import Options
-from econode.exec.describe.packages import Packages
-from econode.exec.describe.variables import Variables, read_terms
-from econode.exec.folders.history import History
+from econode.exec.describe.packages import CommandPackages
+from econode.exec.describe.variables import CommandVariables, read_terms
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.project import Project
 from econode.exec.folders.scope import Extra, ExtraKind, Scope
-from econode.exec.folders.sending.consent import Consent, note_sellers, read_sellers
+from econode.exec.folders.sending.consent import FolderConsent, note_sellers, read_sellers
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack import dependencies
 from econode.exec.pack.notices import (
     Notices,
@@ -19,7 +19,7 @@ from econode.exec.pack.notices import (
     announce_other_systems,
     require_predecessors_files,
 )
-from econode.exec.pack.question import Question
+from econode.exec.pack.question import ConsentQuestion
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.system_choice import SystemChooser
 
@@ -36,10 +36,10 @@ class Approver:
     def __init__(
         self,
         options: Options,
-        link: Link,
-        consent: Consent,
+        link: NodeLink,
+        consent: FolderConsent,
         open_project: Callable[[bytes], Project],
-        packages: Packages,
+        packages: CommandPackages,
         system: SystemChooser,
         image: "JobImage | None",
     ) -> None:
@@ -51,7 +51,7 @@ class Approver:
         self._packages = packages
         self._system = system
         self._image = image
-        self._variables: Variables | None = None
+        self._variables: CommandVariables | None = None
         self._has_new_seller = False
         """Whether an early upload has recorded a seller that the project had not gone to."""
 
@@ -59,7 +59,7 @@ class Approver:
         self,
         candidates: Sequence[Candidate],
         scan: Callable[[Scope], Shipment],
-        variables: Variables | None,
+        variables: CommandVariables | None,
     ) -> Shipment:
         """Ask all that is open for these sellers. Returns the `scan` of the agreed scope."""
         self._variables = variables or self._variables or self._find_variables()
@@ -67,7 +67,7 @@ class Approver:
         self._propose_packages(candidates)
         return self._make_question(candidates).settle(scan)
 
-    def note_early_seller(self, history: History, candidate: Candidate) -> None:
+    def note_early_seller(self, history: ProjectHistory, candidate: Candidate) -> None:
         """Record a seller for the user and `--forget`, even if the job ends before its order."""
         if note_sellers(history, [candidate.peer]):
             self._has_new_seller = True
@@ -98,11 +98,11 @@ class Approver:
         self._consent.note_root(shipment.scope.root)
         return chosen
 
-    def _find_variables(self) -> Variables:
-        return Variables(read_terms(self._options, self._consent), self._options.argv)
+    def _find_variables(self) -> CommandVariables:
+        return CommandVariables(read_terms(self._options, self._consent), self._options.argv)
 
-    def _make_question(self, candidates: Sequence[Candidate]) -> Question:
-        return Question(
+    def _make_question(self, candidates: Sequence[Candidate]) -> ConsentQuestion:
+        return ConsentQuestion(
             self._display,
             self._consent,
             _name_recipients(candidates),

@@ -23,13 +23,13 @@ from econode.exec.formats.container_paths import find_mount_obstacle
 from econode.exec.formats.manifest import list_parents
 from econode.exec.link import explain
 from econode.exec.pack.environment import Environment, combine, make_files_part
-from econode.exec.system.own_packages import Library
+from econode.exec.system.own_packages import ToolLibrary
 from econode.machine.cache_folder import find_cache
 from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
 from econode.machine.syncing import write_atomic
 from econode.problem import Problem
 from econode.project import languages
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 
 _FOLDER = b".dependencies"
 """The folder of the caches' files in the manifest of included files."""
@@ -130,7 +130,7 @@ def _pack_wheels(scope: Scope) -> Environment:
     return replace(_pack_files(top, files), mounts=mounts, variables=_WHEEL_VARIABLES)
 
 
-def pack_stand_ins(scope: Scope, libraries: Iterable[Library]) -> Iterator[Environment]:
+def pack_stand_ins(scope: Scope, libraries: Iterable[ToolLibrary]) -> Iterator[Environment]:
     """What these tools get in place of their settings, unless those go. Raises OSError."""
     for library in libraries:
         for target, content in library.tool.make_stand_ins().items():
@@ -159,7 +159,7 @@ def _pack_files(top: bytes, files: Mapping[str, str]) -> Environment:
     return part
 
 
-def find_unrunnable(shipment: Shipment, target: Target, has_image: bool = False) -> str:
+def find_unrunnable(shipment: Shipment, target: TargetPlatform, has_image: bool = False) -> str:
     """Why the compiled parts of the folders of packages would not run at a seller; empty if so.
 
     With an image, the seller's own C library does not matter.

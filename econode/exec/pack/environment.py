@@ -12,15 +12,15 @@ from econode.exec.describe.options import Options
 from econode.exec.display import Display
 from econode.exec.environments.captured import Captured, CarriedPackage
 from econode.exec.folders.project import Project
-from econode.exec.formats.manifest import Entry, Kind, list_parents
-from econode.exec.formats.messages import Account
-from econode.exec.formats.system_messages import System
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
+from econode.exec.formats.messages import ImageUser
+from econode.exec.formats.system_messages import ListedSystem
 from econode.exec.link import explain
 from econode.problem import Problem
-from econode.project.environment_secrets import Finding
+from econode.project.environment_secrets import SecretFinding
 from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import Omission, judge_name
-from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
+from econode.project.ignoring import IGNORE_FILE, IgnoreVerdict, load_ignore_rules
 from econode.schemas.commands import CommandBid
 from econode.text.wording import flag
 
@@ -64,7 +64,7 @@ class Environment(msgspec.Struct, frozen=True):
 
     description: bytes = b""
     tools: bytes = b""
-    entries: Mapping[bytes, Entry] = {}
+    entries: Mapping[bytes, ManifestEntry] = {}
     locations: Mapping[bytes, bytes] = {}
     mounts: tuple[tuple[bytes, bytes], ...] = ()
     variables: Mapping[str, str] = {}
@@ -72,10 +72,10 @@ class Environment(msgspec.Struct, frozen=True):
     image: bytes = b""
     """The folder among the `entries` that holds an image's tree."""
     entry_point: tuple[str, ...] = ()
-    system: System | None = None
+    system: ListedSystem | None = None
     """This machine's or an image, if it goes by listings. Those are among the `entries`."""
     system_files: SystemFiles | None = None
-    account: Account | None = None
+    account: ImageUser | None = None
     has_file: Callable[[bytes], bool] | None = None
     """With an image, whether that has a relative path."""
 
@@ -96,12 +96,12 @@ def combine(parts: Sequence[Environment]) -> Environment:
     return Environment(**single | merged)
 
 
-def make_files_part(files: Iterable[tuple[Entry, bytes]]) -> Environment:
+def make_files_part(files: Iterable[tuple[ManifestEntry, bytes]]) -> Environment:
     """A part with these files, each given with its location on this machine, and their folders."""
-    entries: dict[bytes, Entry] = {}
+    entries: dict[bytes, ManifestEntry] = {}
     locations = {}
     for entry, location in files:
-        entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(entry.path)}
+        entries |= {x: ManifestEntry(x, EntryKind.FOLDER) for x in list_parents(entry.path)}
         entries[entry.path] = entry
         locations[entry.path] = location
     return Environment(entries=entries, locations=locations)
@@ -148,7 +148,7 @@ def _pack_site(options: Options, display: Display, site: str, files: list[str]) 
     return part
 
 
-def _must_stay(location: bytes, finding: Finding) -> bool:
+def _must_stay(location: bytes, finding: SecretFinding) -> bool:
     """Whether an installed file is withheld. Raises Problem if that would break its package."""
     folder, name = os.path.split(location)
     is_module = name.endswith(_MODULE_SUFFIXES)
@@ -161,7 +161,7 @@ def _must_stay(location: bytes, finding: Finding) -> bool:
     if not (finding.has_key or has_secret_name or sets_password):
         return False
     with explain():
-        is_forced = load_ignore_rules(folder).judge(location, False) is Verdict.FORCED
+        is_forced = load_ignore_rules(folder).judge(location, False) is IgnoreVerdict.FORCED
     if is_module and not is_forced:
         raise Problem(
             "secret-in-package",

@@ -14,10 +14,10 @@ from econode.exec.describe.image_source import JobImage
 from econode.exec.describe.options import Options
 from econode.exec.display import YES, Display
 from econode.exec.folders.scope import Extra, ExtraKind
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.container_paths import REPLACED_ETC_FILES
-from econode.exec.formats.manifest import Entry, Kind
-from econode.exec.formats.system_messages import LISTINGS_FOLDER, System, SystemPart
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
+from econode.exec.formats.system_messages import LISTINGS_FOLDER, ListedSystem, SystemPart
 from econode.exec.images import screening
 from econode.exec.images.accounts import find_account
 from econode.exec.images.cache import OpenImage
@@ -39,15 +39,18 @@ from econode.text.wording import flag
 _FOLDER = b".image"
 """The folder of the image's tree in the manifest of included files."""
 _MOUNT_POINTS = (
-    *(Entry(b"etc/" + name.encode(), Kind.FILE, mode=0o644) for name in REPLACED_ETC_FILES),
-    Entry(b"var/tmp", Kind.FOLDER),
+    *(
+        ManifestEntry(b"etc/" + name.encode(), EntryKind.FILE, mode=0o644)
+        for name in REPLACED_ETC_FILES
+    ),
+    ManifestEntry(b"var/tmp", EntryKind.FOLDER),
 )
 """A seller can mount /etc and /var in one piece each if they have these."""
 
 
 def settle_image(
     display: Display,
-    consent: Consent,
+    consent: FolderConsent,
     is_confirmed: bool,
     images: JobImage,
     recipients: Mapping[str, str],
@@ -63,7 +66,7 @@ def settle_image(
     if not new:
         return
     image = images.open(machine)
-    size = describe_files(sum(entry.kind is Kind.FILE for entry, _ in image.files), image.size)
+    size = describe_files(sum(entry.kind is EntryKind.FILE for entry, _ in image.files), image.size)
     for name in new.values():
         line = f"the image {images.source.name} ({size}) goes to {name}, who can read it"
         display.print_status(line)
@@ -123,7 +126,7 @@ def _starts_tini(image: OpenImage) -> bool:
     return os.path.basename(words[0]).partition("-")[0] == "tini"
 
 
-def _list_files(image: OpenImage, secret_files: list[bytes]) -> list[tuple[Entry, int]]:
+def _list_files(image: OpenImage, secret_files: list[bytes]) -> list[tuple[ManifestEntry, int]]:
     """The entries that go, each with the number of its content."""
     withheld = tuple(path + b"/" for path in secret_files)
     files = {
@@ -133,27 +136,29 @@ def _list_files(image: OpenImage, secret_files: list[bytes]) -> list[tuple[Entry
     }
     for point in _MOUNT_POINTS:
         parent = files.get(os.path.dirname(point.path))
-        if parent is not None and parent[0].kind is Kind.FOLDER:
+        if parent is not None and parent[0].kind is EntryKind.FOLDER:
             files.setdefault(point.path, (point, NO_CONTENT))
     return list(files.values())
 
 
 def _pack_listing(part: ImagePart, files: SystemFiles) -> Environment:
-    listing = Entry(LISTINGS_FOLDER + b"/0", Kind.FILE, part.recipe, 0o644)
+    listing = ManifestEntry(LISTINGS_FOLDER + b"/0", EntryKind.FILE, part.recipe, 0o644)
     parts = (SystemPart(part.target, part.recipe),)
     return replace(
         make_files_part([(listing, bytes(part.listing_file))]),
-        system=System(parts, is_attended=not files.whole_copy_reason),
+        system=ListedSystem(parts, is_attended=not files.whole_copy_reason),
         system_files=files,
     )
 
 
-def _pack_as_included(image: OpenImage, files: list[tuple[Entry, int]]) -> Environment:
-    entries = {_FOLDER: Entry(_FOLDER, Kind.FOLDER)}
+def _pack_as_included(image: OpenImage, files: list[tuple[ManifestEntry, int]]) -> Environment:
+    entries = {_FOLDER: ManifestEntry(_FOLDER, EntryKind.FOLDER)}
     locations = {}
     for entry, number in files:
         path = _FOLDER + b"/" + entry.path
-        entries[path] = Entry(path, entry.kind, entry.content, entry.mode, entry.modified_ns)
+        entries[path] = ManifestEntry(
+            path, entry.kind, entry.content, entry.mode, entry.modified_ns
+        )
         if number != NO_CONTENT:
             locations[path] = b"%b/%d" % (bytes(image.folder), number)
     return Environment(entries=entries, locations=locations, image=_FOLDER)

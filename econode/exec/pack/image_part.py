@@ -6,7 +6,12 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from econode.exec.folders.chunking import cut_bytes
-from econode.exec.formats.manifest import MANIFEST_BYTES_MAX, Entry, encode_manifest, make_key
+from econode.exec.formats.manifest import (
+    MANIFEST_BYTES_MAX,
+    ManifestEntry,
+    encode_manifest,
+    make_key,
+)
 from econode.exec.formats.system_messages import BLOCK_BYTES
 from econode.exec.images.cache import OpenImage
 from econode.exec.images.flattening import NO_CONTENT
@@ -18,7 +23,7 @@ from econode.machine.syncing import write_atomic
 class ImagePart(ServedPart):
     """`files` are the entries that may go. Raises BadImage or OSError."""
 
-    def __init__(self, image: OpenImage, files: list[tuple[Entry, int]]) -> None:
+    def __init__(self, image: OpenImage, files: list[tuple[ManifestEntry, int]]) -> None:
         self._image = image
         ordered = sorted(files, key=lambda file: file[0].path)
         self._numbers = [number for _, number in ordered]
@@ -35,7 +40,7 @@ class ImagePart(ServedPart):
             write_atomic(self.listing_file, listing, mode=0o600, syncs=False, is_shared=True)
 
     @property
-    def entries(self) -> list[Entry]:
+    def entries(self) -> list[ManifestEntry]:
         return self._entries
 
     def locate(self, index: int) -> bytes:

@@ -5,13 +5,13 @@ from collections.abc import Collection, Iterator, Sequence
 
 from econode.exec.folders.baseline import list_unfetched, note_abandoned
 from econode.exec.folders.git.git_stand_in import SEND_HISTORY
-from econode.exec.folders.history import History, locate_history
-from econode.exec.folders.receiving.held import Held, get_job, list_paths
+from econode.exec.folders.history import ProjectHistory, locate_history
+from econode.exec.folders.receiving.held import HeldChange, get_job, list_paths
 from econode.exec.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, is_within
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.shipment import Shipment
 from econode.exec.formats.manifest import list_parents
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.path_names import PathNames
 from econode.exec.place.candidates import Candidate
 from econode.problem import Problem
@@ -27,7 +27,7 @@ _JOBS_NAMED = 5
 class Notices:
     """The lines about one shipment."""
 
-    def __init__(self, shipment: Shipment, consent: Consent, argv: Sequence[str]) -> None:
+    def __init__(self, shipment: Shipment, consent: FolderConsent, argv: Sequence[str]) -> None:
         self._shipment = shipment
         self._scan = shipment.scan
         self._scope = shipment.scope
@@ -147,7 +147,7 @@ class Notices:
                     " runs had another root. `econode job fetch ID --accept` takes them"
                 )
 
-    def _describe_missing(self, missing: list[Held]) -> Iterator[str]:
+    def _describe_missing(self, missing: list[HeldChange]) -> Iterator[str]:
         for job in sorted({get_job(held.runs[-1]) for held in missing}):
             records = [held for held in missing if get_job(held.runs[-1]) == job]
             is_foreign = any((held.token or "") != self._history.token for held in records)
@@ -170,7 +170,7 @@ class Notices:
         return self._scope.to_relative(location) if is_inside else location
 
 
-def abandon_lost_jobs(link: Link, history: History) -> None:
+def abandon_lost_jobs(link: NodeLink, history: ProjectHistory) -> None:
     """Stop naming the unfetched jobs that were cancelled, or that the node has forgotten."""
     for short_id in list_unfetched(history)[:_JOBS_NAMED]:
         job = link.find_job(short_id)
@@ -178,7 +178,7 @@ def abandon_lost_jobs(link: Link, history: History) -> None:
             note_abandoned(history, short_id)
 
 
-def announce_other_systems(link: Link, candidates: Sequence[Candidate]) -> None:
+def announce_other_systems(link: NodeLink, candidates: Sequence[Candidate]) -> None:
     others = [each.peer for each in candidates if each.system is None]
     if 0 < len(others) < len(candidates):
         names = ", ".join(link.make_seller(peer).name for peer in others)

@@ -6,18 +6,18 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from econode.exec.describe.options import Options
-from econode.exec.describe.packages import Packages
+from econode.exec.describe.packages import CommandPackages
 from econode.exec.display import make_reading_meter
 from econode.exec.folders.baseline import GitView
 from econode.exec.folders.project import Project
 from econode.exec.folders.scope import ExtraKind, Scope, is_within
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.scanning import Recipient, VetSizes
 from econode.exec.folders.sending.shipment import Shipment, pack
 from econode.exec.formats.container_paths import find_mount_obstacle
 from econode.exec.formats.messages import Probe, RefusalCause
 from econode.exec.formats.revisions import REVISION_OF_OWN_FOLDERS
-from econode.exec.link import Link, SellerFailed
+from econode.exec.link import NodeLink, SellerFailed
 from econode.exec.pack import dependencies
 from econode.exec.pack.environment import Environment, combine, pack_packages
 from econode.exec.pack.notices import Notices
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
     from econode.exec.pack.system_bundle import SystemBundle
 
 
-class Packer:
+class ProjectPacker:
     """Scans a project, and packs a payload for each candidate. Methods raise Problem or OSError."""
 
     def __init__(
         self,
         options: Options,
-        link: Link,
-        consent: Consent,
+        link: NodeLink,
+        consent: FolderConsent,
         probes: Probes,
-        packages: Packages,
+        packages: CommandPackages,
         image: "JobImage | None",
     ) -> None:
         self._options = options

@@ -6,14 +6,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from functools import partial
 from typing import TYPE_CHECKING
 
-from econode.exec.describe.variables import Variables
+from econode.exec.describe.variables import CommandVariables
 from econode.exec.display import YES, Display, format_bytes, make_reading_meter
 from econode.exec.folders.project import Project
 from econode.exec.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, Scope
-from econode.exec.folders.sending.consent import Consent, read_sellers
+from econode.exec.folders.sending.consent import FolderConsent, read_sellers
 from econode.exec.folders.sending.scanning import Scan
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.formats.manifest import Kind, count_bytes
+from econode.exec.formats.manifest import EntryKind, count_bytes
 from econode.exec.path_names import PathNames
 from econode.exec.place.system_choice import SystemChooser, SystemUse
 from econode.problem import Problem
@@ -21,7 +21,7 @@ from econode.project.languages import list_cached
 from econode.text.quantities import format_count
 
 if TYPE_CHECKING:
-    from econode.exec.folders.sending.surveying import Survey
+    from econode.exec.folders.sending.surveying import ConsentSurvey
 from econode.text.wording import Text, flag
 
 _ONLY = ("o", "only")
@@ -33,7 +33,7 @@ _FIRST_TERMS = (
 
 def _describe_size(scan: Scan) -> str:
     entries = (*scan.entries.values(), *scan.included.values())
-    recipes = [entry.content for entry in entries if entry.kind is Kind.FILE]
+    recipes = [entry.content for entry in entries if entry.kind is EntryKind.FILE]
     return describe_files(len(recipes), count_bytes(b"".join(recipes)))
 
 
@@ -41,7 +41,7 @@ def describe_files(count: int, size: int) -> str:
     return f"{format_count(count, 'file')}, {format_bytes(size)}"
 
 
-class Question:
+class ConsentQuestion:
     """Settles with the user what goes to the `recipients`, which has each name by its PeerId.
 
     `--yes` makes it `is_confirmed`. It also asks about the `open_uses` of the `system`, and about
@@ -51,13 +51,13 @@ class Question:
     def __init__(
         self,
         display: Display,
-        consent: Consent,
+        consent: FolderConsent,
         recipients: Mapping[str, str],
         is_confirmed: bool,
         open_project: Callable[[bytes], Project],
         system: SystemChooser | None = None,
         open_uses: Sequence[SystemUse] = (),
-        variables: Variables | None = None,
+        variables: CommandVariables | None = None,
     ) -> None:
         self._variables = variables
         self._open_uses = open_uses
@@ -177,7 +177,7 @@ def _make_refusal() -> Problem:
 
 
 def _describe_extras(
-    extras: set[Extra], survey: "Survey", names: PathNames, consent: Consent
+    extras: set[Extra], survey: "ConsentSurvey", names: PathNames, consent: FolderConsent
 ) -> Iterator[Text]:
     settings = consent.settings_file.name
 
@@ -226,7 +226,7 @@ def _describe_extras(
         yield "these tracked files, which may hold a password or key: " + listed
 
 
-def _describe_include(extra: Extra, consent: Consent, size: str) -> str:
+def _describe_include(extra: Extra, consent: FolderConsent, size: str) -> str:
     if model := consent.models.get(extra):
         return f"your cached model {model} ({size}), which the command names"
     return f"{os.fsdecode(extra.path)} ({size}), as {consent.settings_file.name} asks"

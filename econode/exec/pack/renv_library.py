@@ -33,14 +33,14 @@ exit 125
 """
 
 
-class Library(NamedTuple):
+class RenvLibrary(NamedTuple):
     """`distribution` may be empty. `build` is such as `R-4.4/x86_64-pc-linux-gnu`."""
 
     distribution: bytes
     build: bytes
 
 
-def list_libraries(shipment: Shipment) -> list[Library]:
+def list_libraries(shipment: Shipment) -> list[RenvLibrary]:
     """The libraries of the project in which the command starts, if they go; the newest first."""
     scan = shipment.scan
     working_folder = shipment.scope.to_relative(shipment.scope.working_folder)
@@ -56,7 +56,7 @@ def list_libraries(shipment: Shipment) -> list[Library]:
     matches = (_LAYOUT.fullmatch(x, len(top)) for x in scan.entries if x.startswith(top))
     found = [match for match in matches if match]
     found.sort(key=lambda match: _read_time(shipment.project.prefix + match.string), reverse=True)
-    return [Library(*match.groups(b"")) for match in found]
+    return [RenvLibrary(*match.groups(b"")) for match in found]
 
 
 def _read_time(location: bytes) -> float:
@@ -66,7 +66,7 @@ def _read_time(location: bytes) -> float:
         return 0
 
 
-def list_variables(libraries: Sequence[Library]) -> dict[str, str]:
+def list_variables(libraries: Sequence[RenvLibrary]) -> dict[str, str]:
     """The variable that makes renv use this machine's distribution in the library's path."""
     distributions = {library.distribution.decode() for library in libraries}
     is_clear = len(distributions) == 1 and all(distributions)
@@ -79,12 +79,12 @@ def starts_r(words: Sequence[bytes]) -> bool:
     return bool(words) and os.path.basename(words[0]) in _PROGRAMS and not skips_profile
 
 
-def make_guard(libraries: Sequence[Library]) -> tuple[bytes, ...]:
+def make_guard(libraries: Sequence[RenvLibrary]) -> tuple[bytes, ...]:
     """An entry point that starts the command only if a library was made for its R."""
     return b"/bin/sh", b"-c", _GUARD, b" ".join(map(b":".join, libraries))
 
 
-def describe_risk(libraries: Sequence[Library]) -> Text:
+def describe_risk(libraries: Sequence[RenvLibrary]) -> Text:
     """The line for a command that may start R in a way that no guard sees."""
     build = libraries[0].build.decode()
     risk = f"renv/library is for {build}, and another R will not find it; "

@@ -7,13 +7,13 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from econode.exec.display import Display, Meter
+from econode.exec.display import Display, ProgressMeter
 from econode.exec.folders.scope import is_within
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.exec.formats.system_messages import (
     LISTINGS_FOLDER,
     SYSTEM_PARTS_MAX,
-    System,
+    ListedSystem,
     SystemPart,
 )
 from econode.exec.pack.environment import Environment, SystemFiles, make_files_part
@@ -21,8 +21,8 @@ from econode.exec.path_names import join_few
 from econode.exec.place.staying_packages import vet_own_system
 from econode.exec.place.system_choice import SystemUse
 from econode.exec.system.barriers import find_closed_folder
-from econode.exec.system.listings import PartCache, Summary
-from econode.exec.system.parts import Part, PartKind, list_base_parts, list_root_links
+from econode.exec.system.listings import PartCache, PartSummary
+from econode.exec.system.parts import PartKind, SystemFolder, list_base_parts, list_root_links
 from econode.exec.system.reading import ListedPart
 from econode.exec.system.settings import choose_settings
 from econode.problem import Problem
@@ -43,7 +43,7 @@ class SystemBundle:
         self._display = display
         self._project = project
         self._caches = {part: PartCache(part) for part in list_base_parts()}
-        self._listed: dict[Part, ListedPart] = {}
+        self._listed: dict[SystemFolder, ListedPart] = {}
         self._checked_s = time.monotonic()
         for cache in self._caches.values():  # this goes on while the bids and probes travel
             cache.begin_check()
@@ -67,7 +67,9 @@ class SystemBundle:
         for number, each in enumerate(listed):
             path = b"%b/%d" % (LISTINGS_FOLDER, number)
             location = bytes(each.cache.locate(each.summary))
-            listings.append((Entry(path, Kind.FILE, each.summary.recipe, 0o644), location))
+            listings.append(
+                (ManifestEntry(path, EntryKind.FILE, each.summary.recipe, 0o644), location)
+            )
             targets = use.found.list_targets(each.cache.part)
             parts += [SystemPart(target, each.summary.recipe) for target in targets]
             writable += targets if each.cache.part.kind.is_of_tool else []
@@ -88,7 +90,9 @@ class SystemBundle:
         return replace(
             make_files_part(listings),
             variables=variables,
-            system=System(tuple(parts), links, search_path, not reason, tuple(writable), stayed),
+            system=ListedSystem(
+                tuple(parts), links, search_path, not reason, tuple(writable), stayed
+            ),
             system_files=SystemFiles(listed, "your system", reason, use.bid),
         )
 
@@ -105,7 +109,7 @@ class SystemBundle:
             return None
         return [os.path.relpath(path, real) for path in paths if is_within(path, real)]
 
-    def _check_programs(self, parts: list[Part], use: SystemUse) -> None:
+    def _check_programs(self, parts: list[SystemFolder], use: SystemUse) -> None:
         """If a program of an installation stays, the PATH may lead to another of its name."""
         for part in parts:
             summary = self._listed[part].summary
@@ -134,7 +138,7 @@ class SystemBundle:
                 + ". `econode exec --system` agrees"
             )
 
-    def _list(self, parts: list[Part]) -> None:
+    def _list(self, parts: list[SystemFolder]) -> None:
         if time.monotonic() > self._checked_s + _EARLY_CHECK_SECONDS:
             for cache in self._caches.values():
                 cache.end_check()
@@ -150,9 +154,9 @@ class SystemBundle:
             self._renew(changed)
 
     def _renew(self, caches: list[PartCache]) -> None:
-        from econode.exec.system.packages import Packages  # slow to import
+        from econode.exec.system.packages import SystemPackages  # slow to import
 
-        packages = Packages()
+        packages = SystemPackages()
         for cache in caches:
             make_meter = partial(self._make_meter, os.fsdecode(cache.part.top))
             self._listed[cache.part] = ListedPart(cache, cache.renew(packages, make_meter))
@@ -160,7 +164,7 @@ class SystemBundle:
             self._display.print_status(line)
 
     def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
-        return Meter(self._display, f"listing {top}, once:", total).add
+        return ProgressMeter(self._display, f"listing {top}, once:", total).add
 
     def explain_failure(self, output: bytes) -> Iterator[Text]:
         """Name the files of the system that have stayed here, if a failed command may need one."""
@@ -176,7 +180,7 @@ class SystemBundle:
             )
 
 
-def _explain_staying(program: bytes, path: bytes, name: bytes, summary: Summary) -> Problem:
+def _explain_staying(program: bytes, path: bytes, name: bytes, summary: PartSummary) -> Problem:
     cause = "a secret may be in"
     remedy = f"put !NAME into a file {IGNORE_FILE} beside it"
     if name in summary.ignored:
@@ -195,7 +199,7 @@ def _explain_staying(program: bytes, path: bytes, name: bytes, summary: Summary)
     )
 
 
-def _describe_withheld(summaries: dict[Part, Summary]) -> Text:
+def _describe_withheld(summaries: dict[SystemFolder, PartSummary]) -> Text:
     from econode.exec.pack.system_offer import list_staying, name_few
 
     paths = [x for x in list_staying(summaries, "withheld") if not x.endswith(b".pyc")]

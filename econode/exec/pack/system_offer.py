@@ -8,9 +8,9 @@ from econode.exec.display import format_bytes
 from econode.exec.path_names import list_few
 from econode.exec.place.auction import USUAL_BYTES_PER_SECOND
 from econode.exec.place.system_answers import BASE, OWN_SETTINGS
-from econode.exec.system.listings import PartCache, Summary
-from econode.exec.system.packages import Packages
-from econode.exec.system.parts import Part, list_base_parts
+from econode.exec.system.listings import PartCache, PartSummary
+from econode.exec.system.packages import SystemPackages
+from econode.exec.system.parts import SystemFolder, list_base_parts
 from econode.exec.system.settings import choose_settings
 from econode.schemas.commands import CommandBid
 from econode.text.quantities import format_count
@@ -36,7 +36,7 @@ def name_few(paths: Sequence[bytes]) -> Message:
     return list_few(list(map(os.fsdecode, paths)), full_list=flag("--dry-run"))
 
 
-def list_staying(summaries: Mapping[Part, Summary], field: str) -> list[bytes]:
+def list_staying(summaries: Mapping[SystemFolder, PartSummary], field: str) -> list[bytes]:
     """The absolute paths in one field of the summaries: `own`, `withheld` or `private`."""
     return [part.top + b"/" + x for part in summaries for x in getattr(summaries[part], field)]
 
@@ -49,7 +49,7 @@ def describe_offer(uses: Sequence["SystemUse"], project: bytes, lead: Text) -> I
     open_paths = {path for use in uses for path in use.list_open()}
     installations = {x for use in uses for x in use.installations if x.name in open_paths}
     base = list_base_parts() if BASE in open_paths else []
-    packages = Packages()
+    packages = SystemPackages()
     summaries = {part: PartCache(part).measure(packages) for part in (*base, *installations)}
     if base:
         files, size = (sum(getattr(summaries[x], y) for x in base) for y in ("files", "size"))

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from econode.exec import transfer
-from econode.exec.display import Display, Meter, format_bytes
+from econode.exec.display import Display, ProgressMeter, format_bytes
 from econode.exec.formats import messages
 from econode.exec.formats.manifest import count_bytes
 from econode.exec.formats.messages import BATCH_BYTES, Done
@@ -18,15 +18,15 @@ from econode.exec.formats.system_messages import (
     BLOCK_BYTES,
     READS_AT_ONCE,
     AwaitReads,
-    Block,
-    ListedFile,
     Reads,
     Stock,
     Stocked,
     Supply,
+    SystemBlock,
+    SystemFileIndex,
     SystemPart,
 )
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.exec.pack.environment import SystemFiles
 from econode.exec.system.reading import ServedPart
 from econode.functions.termination import start_thread
@@ -51,8 +51,8 @@ class _Piece(NamedTuple):
     size: int
 
     @property
-    def file(self) -> ListedFile:
-        return ListedFile(self.part.id, self.index_in_listing)
+    def file(self) -> SystemFileIndex:
+        return SystemFileIndex(self.part.id, self.index_in_listing)
 
 
 def _list_pieces(part: ServedPart, index: int) -> Iterator[_Piece]:
@@ -72,7 +72,7 @@ def _take_batch(pieces: deque[_Piece], size_max: int) -> list[_Piece]:
     return batch
 
 
-def _read_batch(batch: Iterable[_Piece]) -> tuple[list[Block], list[_Piece]]:
+def _read_batch(batch: Iterable[_Piece]) -> tuple[list[SystemBlock], list[_Piece]]:
     """The verified blocks, and one piece of each file that has changed since it was listed."""
     blocks = []
     changed = {}
@@ -80,7 +80,7 @@ def _read_batch(batch: Iterable[_Piece]) -> tuple[list[Block], list[_Piece]]:
         if (data := piece.part.read_block(piece.index_in_listing, piece.number)) is None:
             changed[piece.file] = piece
         else:
-            blocks.append(Block(piece.file, piece.number, data))
+            blocks.append(SystemBlock(piece.file, piece.number, data))
     for piece in changed.values():
         piece.part.distrust(piece.index_in_listing)
     return blocks, list(changed.values())
@@ -89,11 +89,11 @@ def _read_batch(batch: Iterable[_Piece]) -> tuple[list[Block], list[_Piece]]:
 # --- the whole copy -------------------------------------------------------------------------------
 
 
-def send_whole_copy(seller: Seller, files: SystemFiles, display: Display) -> None:
+def send_whole_copy(seller: SellerLink, files: SystemFiles, display: Display) -> None:
     """Send all before the start, and say why. Raises Problem or OSError."""
     is_announced = False
 
-    def make_meter(size: int) -> Meter:
+    def make_meter(size: int) -> ProgressMeter:
         from econode.exec.pack.system_offer import estimate_time
 
         nonlocal is_announced
@@ -104,16 +104,16 @@ def send_whole_copy(seller: Seller, files: SystemFiles, display: Display) -> Non
                 f" {estimate_time(size, files.bid)}"
             )
         is_announced = True
-        return Meter(display, f"sending {files.subject}:", size)
+        return ProgressMeter(display, f"sending {files.subject}:", size)
 
     send_lacking(seller, files.parts, display, make_meter)
 
 
 def send_lacking(
-    seller: Seller,
+    seller: SellerLink,
     parts: Sequence[ServedPart],
     display: Display,
-    make_meter: Callable[[int], Meter],
+    make_meter: Callable[[int], ProgressMeter],
     give_way: Callable[[], None] = lambda: None,
 ) -> None:
     """Return once the seller has stored every file. Raises Problem or OSError.
@@ -149,7 +149,7 @@ def _make_supply(batch: list[_Piece]) -> Supply:
 
 
 def _list_lacking(
-    seller: Seller, parts: Sequence[ServedPart], display: Display, give_way: Callable[[], None]
+    seller: SellerLink, parts: Sequence[ServedPart], display: Display, give_way: Callable[[], None]
 ) -> Iterator[_Piece]:
     display.restart_progress()
     while parts:
@@ -167,14 +167,14 @@ def _list_lacking(
 # --- files on demand ------------------------------------------------------------------------------
 
 
-class Supplier:
+class SystemSupplier:
     """Answers one seller's requests for files, in threads of its own.
 
     One thread asks what the job's runs have missed, and the others send that. `_changed` guards the
     queues and `_unsent`.
     """
 
-    def __init__(self, seller: Seller, parts: Sequence[ServedPart], display: Display) -> None:
+    def __init__(self, seller: SellerLink, parts: Sequence[ServedPart], display: Display) -> None:
         self.seller = replace(seller, on_unreachable=lambda _: self._check_stop())
         self.parts = parts
         self._needed_at_s = time.monotonic()
@@ -184,7 +184,7 @@ class Supplier:
         self._changed = threading.Condition()
         self._needed = deque[_Piece]()
         self._likely = deque[_Piece]()
-        self._unsent: dict[ListedFile, int] = {}
+        self._unsent: dict[SystemFileIndex, int] = {}
         """For each file that is queued or under way, the number of its unconfirmed blocks."""
         self._has_senders = False
 

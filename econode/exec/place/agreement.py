@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from econode.exec import routes
 from econode.exec.describe.options import Options
 from econode.exec.display import YES
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.schemas.commands import CommandBid
 from econode.schemas.peers import UNLISTED
 from econode.text.peer_names import format_peer_name
@@ -29,7 +29,7 @@ def withhold_unagreed(bid: CommandBid, options: Options, known: Collection[str])
 
 
 def ask_for_agreement(
-    link: Link, bid: CommandBid, options: Options, known: Collection[str]
+    link: NodeLink, bid: CommandBid, options: Options, known: Collection[str]
 ) -> bool:
     """Ask at the terminal, and have the node remember each yes. Raises Problem."""
     display = link.display

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from econode.exec import routes
 from econode.exec.describe.options import Options
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.place import award
-from econode.exec.place.award import AssessedBid, Demand
+from econode.exec.place.award import AssessedBid, CommandDemand
 from econode.functions.termination import start_thread
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid, CommandBids
@@ -34,10 +34,10 @@ class Ties(NamedTuple):
     """The seller of the jobs that this one follows. There it can start without this node."""
 
 
-class Auction:
+class BidCollector:
     """Asks for bids on one job; the first time, at once. Methods raise Problem."""
 
-    def __init__(self, options: Options, link: Link, name: str) -> None:
+    def __init__(self, options: Options, link: NodeLink, name: str) -> None:
         self._options = options
         self._link = link
         self._name = name
@@ -50,13 +50,15 @@ class Auction:
         except Exception as error:  # the main thread raises it
             bids.set_exception(error)
 
-    def rank(self, ties: Ties) -> "Ranking":
+    def rank(self, ties: Ties) -> "RankedBids":
         """The present bids of the sellers that `--on` allows."""
         prefetched = self._prefetched
         self._prefetched = None
-        return Ranking(self._options, prefetched.result() if prefetched else self._ask_bids(), ties)
+        return RankedBids(
+            self._options, prefetched.result() if prefetched else self._ask_bids(), ties
+        )
 
-    def rank_or_ask(self, ties: Ties, is_owner: bool) -> "Ranking":
+    def rank_or_ask(self, ties: Ties, is_owner: bool) -> "RankedBids":
         """Like `rank`, but if only bids that take a yes could win, ask the owner about the best."""
         ranking = self.rank(ties)
         if is_owner and (bid := ranking.find_unagreed()) and self._link.display.can_ask():
@@ -85,7 +87,7 @@ class Auction:
         return response
 
 
-class Ranking:
+class RankedBids:
     """One round of `bids`. Those of sellers that may get the project without a question come
     first, and among them the best. It does no I/O."""
 
@@ -93,7 +95,7 @@ class Ranking:
         self._options = options
         self.ties = ties
         cores = options.cores or response.busy_cores
-        self._demand = Demand(response.core_s, cores, bool(options.bid), options.is_checked)
+        self._demand = CommandDemand(response.core_s, cores, bool(options.bid), options.is_checked)
         bids = self._stated = response.bids
         if any(bid.reader != "listed" or bid.too_dear for bid in bids):
             from econode.exec.place.agreement import withhold_unagreed  # most runs need none

@@ -27,7 +27,7 @@ _SPEED_SECONDS_MIN = 10.0
 _SPEED_RATIO_MAX = 4.0
 
 
-class Demand(NamedTuple):
+class CommandDemand(NamedTuple):
     """The work to place: its core-seconds at speed 1, and the most cores that it keeps busy."""
 
     core_s: float = 3_600.0
@@ -62,7 +62,7 @@ _REASONS = {
 }
 
 
-def compute_score(bid: AssessedBid, demand: Demand) -> float:
+def compute_score(bid: AssessedBid, demand: CommandDemand) -> float:
     """Lower is better."""
     run_s = demand.core_s / (bid.speed * max(1.0, min(bid.cores, demand.cores)))
     wait_s = bid.wait_s * (_URGENT_WAIT_WEIGHT if demand.is_urgent else 1)
@@ -73,7 +73,7 @@ def compute_score(bid: AssessedBid, demand: Demand) -> float:
     return finish_s * math.sqrt(cost) * math.exp(_LOSS_EXPONENT * loss)
 
 
-def explain_win(winner: AssessedBid, rival: AssessedBid, demand: Demand) -> str:
+def explain_win(winner: AssessedBid, rival: AssessedBid, demand: CommandDemand) -> str:
     """The advantage without which the winner's score would suffer most."""
 
     def score_without(reason: str) -> float:
@@ -84,7 +84,7 @@ def explain_win(winner: AssessedBid, rival: AssessedBid, demand: Demand) -> str:
     return reason if score_without(reason) > compute_score(winner, demand) else "the bids are equal"
 
 
-def is_worth_moving(current: AssessedBid, other: AssessedBid, demand: Demand) -> bool:
+def is_worth_moving(current: AssessedBid, other: AssessedBid, demand: CommandDemand) -> bool:
     """Whether a waiting command should give up its place in line for another seller."""
     is_better = _MOVE_GAIN * compute_score(other, demand) < compute_score(current, demand)
     return is_better and other.wait_s == 0

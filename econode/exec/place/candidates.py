@@ -5,13 +5,13 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from econode.exec.describe.options import Options
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.messages import Done
 from econode.exec.formats.queue_messages import NO_BID
-from econode.exec.link import Seller
-from econode.exec.place.system_answers import Advice
+from econode.exec.link import SellerLink
+from econode.exec.place.system_answers import SystemAdvice
 from econode.exec.place.system_choice import SystemUse
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from econode.schemas.commands import CommandBid
 from econode.text.quantities import render_duration
 from econode.text.wording import Message, Text, flag, join
@@ -24,10 +24,10 @@ class Candidate(msgspec.Struct, frozen=True):
     """
 
     bid: CommandBid
-    seller: Seller
+    seller: SellerLink
     program: str
     terms: Done
-    target: Target
+    target: TargetPlatform
     system: SystemUse | None
     is_system_advised: bool
     """Whether it runs the command in its own system, and would take this one."""
@@ -65,7 +65,7 @@ def announce_limits(options: Options, candidate: Candidate) -> None:
         candidate.seller.link.display.print_status_once(limits)
 
 
-def make_advice(consent: Consent, candidates: Iterable[Candidate]) -> Advice:
+def make_advice(consent: FolderConsent, candidates: Iterable[Candidate]) -> SystemAdvice:
     """The advice on `--system` for a failure at these sellers."""
     sellers = sorted(each.peer for each in candidates if each.is_system_advised)
-    return Advice(consent.project, sellers, bool(consent.token))
+    return SystemAdvice(consent.project, sellers, bool(consent.token))

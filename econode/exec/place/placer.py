@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from econode.exec.describe.options import Options
-from econode.exec.describe.packages import Packages
+from econode.exec.describe.packages import CommandPackages
 from econode.exec.environments.conda.program_packages import find_toolchain
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.held import HeldResults
 from econode.exec.folders.scope import is_within
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.manifest import list_parents
 from econode.exec.formats.messages import Probe, RefusalCause
-from econode.exec.link import Link, Seller, SellerFailed
+from econode.exec.link import NodeLink, SellerFailed, SellerLink
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.probes import Probes
 from econode.exec.place.refusals import explain_lack, explain_no_seller
@@ -52,8 +52,8 @@ class Placer:
     def __init__(
         self,
         options: Options,
-        link: Link,
-        consent: Consent,
+        link: NodeLink,
+        consent: FolderConsent,
         probes: Probes,
         open_project: Callable[[bytes], Project],
     ) -> None:
@@ -62,7 +62,7 @@ class Placer:
         self._open_project = open_project
         self._options = options
         self._consent = consent
-        self.packages = Packages(options, link.display)
+        self.packages = CommandPackages(options, link.display)
         self.system = SystemChooser(options, link.display, consent)
         self.image: JobImage | None = None
         if options.image:
@@ -87,7 +87,7 @@ class Placer:
 
     def check(self, bid: CommandBid, program: str) -> Candidate:
         """Raises Problem if it can be known that the command would not run there."""
-        seller = Seller(self._link, bid.peer, format_peer_name(bid.peer, bid.name))
+        seller = SellerLink(self._link, bid.peer, format_peer_name(bid.peer, bid.name))
         _raise(seller, vet_seller(self._options, bid))
         needed, machine = self._find_requirements(program)
         # The environment is chosen for the platform that a first probe reveals.
@@ -236,7 +236,7 @@ class Placer:
         return problem.reword(detail=join("; ", (problem.texts.detail, advice)))
 
 
-def _raise(seller: Seller, objection: Objection | None) -> None:
+def _raise(seller: SellerLink, objection: Objection | None) -> None:
     if objection is not None:
         raise seller.make_problem(*objection)
 

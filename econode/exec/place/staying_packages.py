@@ -4,16 +4,16 @@ import os
 from collections.abc import Callable, Collection, Sequence
 
 from econode.exec.display import Display
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.path_names import join_few
 from econode.exec.place.candidates import Candidate, make_advice
-from econode.exec.system.own_packages import Library
+from econode.exec.system.own_packages import ToolLibrary
 from econode.problem import Problem
 from econode.text.wording import flag, join
 
 
 def vet_sellers_system(
-    libraries: Sequence[Library], candidate: Candidate, consent: Consent, display: Display
+    libraries: Sequence[ToolLibrary], candidate: Candidate, consent: FolderConsent, display: Display
 ) -> None:
     """Nobody knows which versions a seller has. So the user must choose. Raises Problem."""
     for library in libraries:
@@ -33,7 +33,7 @@ def vet_sellers_system(
 
 
 def vet_own_system(
-    libraries: Sequence[Library],
+    libraries: Sequence[ToolLibrary],
     list_staying: Callable[[bytes], Collection[bytes] | None],
     display: Display,
 ) -> None:

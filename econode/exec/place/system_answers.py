@@ -2,7 +2,7 @@
 
 Only the owner answers. A token reads the same answers, and changes none. They have a topic of
 their own, so no earlier answer and no setting of a project can stand for one. A `root` is
-`Consent.project`.
+`FolderConsent.project`.
 """
 
 import os
@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.text.wording import Text, flag
 
 BASE = b"/"
-"""Stands for the base system, where an installation has its `Part.name`."""
+"""Stands for the base system, where an installation has its `SystemFolder.name`."""
 OWN_SETTINGS = b"/etc/*"
 """Stands for the files there that the owner has edited or added."""
 _ADVICE_TOPIC = "job system advice"
@@ -29,25 +29,25 @@ def name_topic(seller: str) -> str:
     return f"system {seller}"
 
 
-class Answers(NamedTuple):
+class SystemAnswers(NamedTuple):
     by_path: dict[bytes, bool]
     has_failed: bool
     """Whether a command of the project has failed in that seller's own system."""
 
 
-def read_answers(root: bytes, seller: str) -> Answers:
-    with closing(History(os.fsdecode(root))) as history:
+def read_answers(root: bytes, seller: str) -> SystemAnswers:
+    with closing(ProjectHistory(os.fsdecode(root))) as history:
         stored = history.read(name_topic(seller))
     has_failed = stored.pop(_FAILED, None) is not None
-    return Answers({path: word == _YES for path, word in stored.items()}, has_failed)
+    return SystemAnswers({path: word == _YES for path, word in stored.items()}, has_failed)
 
 
 def record_answer(root: bytes, seller: str, paths: Iterable[bytes], is_agreed: bool) -> None:
-    with closing(History(os.fsdecode(root))) as history:
+    with closing(ProjectHistory(os.fsdecode(root))) as history:
         history.put(name_topic(seller), dict.fromkeys(paths, _YES if is_agreed else _NO))
 
 
-class Advice(msgspec.Struct, frozen=True):
+class SystemAdvice(msgspec.Struct, frozen=True):
     """A job runs in the own system of these `sellers`, which would take the user's instead."""
 
     root: bytes
@@ -59,7 +59,7 @@ class Advice(msgspec.Struct, frozen=True):
         declined = (read_answers(self.root, x).by_path.get(BASE) is False for x in self.sellers)
         if all(declined):
             return ""
-        with closing(History(os.fsdecode(self.root))) as history:
+        with closing(ProjectHistory(os.fsdecode(self.root))) as history:
             for seller in self.sellers:
                 history.put(name_topic(seller), {_FAILED: b""})
         if self.is_for_token:
@@ -71,12 +71,12 @@ class Advice(msgspec.Struct, frozen=True):
         remedy = self.give()
         return remedy and "it ran in the partner's system; " + remedy
 
-    def save(self, history: History, job: str) -> None:
+    def save(self, history: ProjectHistory, job: str) -> None:
         if self.sellers:
             history.put(_ADVICE_TOPIC, {job.encode(): msgspec.msgpack.encode(self)})
 
 
-def explain_detached_failure(history: History, job: str) -> Text:
-    """The line of a saved `Advice`; empty if the job has none."""
+def explain_detached_failure(history: ProjectHistory, job: str) -> Text:
+    """The line of a saved `SystemAdvice`; empty if the job has none."""
     stored = history.get(_ADVICE_TOPIC, job.encode())
-    return msgspec.msgpack.decode(stored, type=Advice).explain_failure() if stored else ""
+    return msgspec.msgpack.decode(stored, type=SystemAdvice).explain_failure() if stored else ""

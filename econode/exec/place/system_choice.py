@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.exec.environments.choosing import Choice, choose, find_program
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.environments.choosing import ChosenEnvironment, choose, find_program
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.messages import Done
 from econode.exec.formats.revisions import REVISION_OF_OWN_FOLDERS
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.exec.place.system_answers import BASE, OWN_SETTINGS, read_answers, record_answer
 from econode.exec.place.vetting import Objection, explain_whole_system
-from econode.exec.system.own_packages import Library, find_libraries
+from econode.exec.system.own_packages import ToolLibrary, find_libraries
 from econode.machine.platforms import MACHINE
 from econode.project.filtering import is_environment
 from econode.schemas.commands import CommandBid
@@ -25,7 +25,7 @@ from econode.text.wording import Text, flag
 
 if TYPE_CHECKING:
     from econode.exec.system.installations import Installations
-    from econode.exec.system.parts import Part
+    from econode.exec.system.parts import SystemFolder
 
 
 @dataclass
@@ -42,7 +42,7 @@ class SystemUse:
     has_own_settings: bool
     is_watched: bool
     """Whether the seller ends a run that opens a setting which has stayed."""
-    installations: list["Part"] = field(default_factory=list)
+    installations: list["SystemFolder"] = field(default_factory=list)
     programs: set[bytes] = field(default_factory=set)
     """The real paths of the command's program and of its Python."""
 
@@ -74,7 +74,7 @@ class SystemChooser:
     Only `--system` by the owner, or a yes to the question, closes what is open in a `SystemUse`.
     """
 
-    def __init__(self, options: Options, display: Display, consent: Consent) -> None:
+    def __init__(self, options: Options, display: Display, consent: FolderConsent) -> None:
         self._options = options
         self._consent = consent
         self._root = consent.widest_root
@@ -91,7 +91,7 @@ class SystemChooser:
         return Installations(self._variables, self._root, self.libraries)
 
     @cached_property
-    def libraries(self) -> list[Library]:
+    def libraries(self) -> list[ToolLibrary]:
         """The user's own packages for the tools that the job uses."""
         root, folder = map(os.fsdecode, (self._root, self._consent.working_folder))
         warn = self._display.print_status_once
@@ -107,7 +107,7 @@ class SystemChooser:
     def choose(
         self,
         bid: CommandBid,
-        seller: Seller,
+        seller: SellerLink,
         terms: Done,
         program: str,
         seller_lacks: Callable[[], bool],
@@ -172,10 +172,12 @@ class SystemChooser:
         use.installations = list(filter(self._admits(use), self.installations.list_parts()))
         return not path or is_covered(path, use.installations)
 
-    def _admits(self, use: SystemUse) -> Callable[["Part"], bool]:
+    def _admits(self, use: SystemUse) -> Callable[["SystemFolder"], bool]:
         return lambda part: self.is_typed or use.answers.get(part.name, self.may_ask)
 
-    def _choose_environment(self, program: str, arguments: Iterable[str] = ()) -> Choice | None:
+    def _choose_environment(
+        self, program: str, arguments: Iterable[str] = ()
+    ) -> ChosenEnvironment | None:
         folder, root = map(os.fsdecode, (self._consent.working_folder, self._root))
         return choose(folder, self._variables, program, root, list(arguments))
 

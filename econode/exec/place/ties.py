@@ -7,11 +7,11 @@ import os
 from collections.abc import Callable
 from functools import partial
 
-from econode.exec.folders.history import History, locate_history
+from econode.exec.folders.history import ProjectHistory, locate_history
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.held import HeldResults
-from econode.exec.folders.sending.consent import Consent
-from econode.exec.link import Link, get_token
+from econode.exec.folders.sending.consent import FolderConsent
+from econode.exec.link import NodeLink, get_token
 from econode.exec.place.auction import Ties
 
 _SIZE_TOPIC = "size"
@@ -19,7 +19,10 @@ _SIZE_STEP_BYTES = 1 << 20
 
 
 def read_ties(
-    link: Link, consent: Consent, open_project: Callable[[bytes], Project], predecessors_seller: str
+    link: NodeLink,
+    consent: FolderConsent,
+    open_project: Callable[[bytes], Project],
+    predecessors_seller: str,
 ) -> Ties:
     """Raises Problem or OSError."""
     roots = (root for root in consent.list_roots() if locate_history(root).exists())
@@ -33,11 +36,11 @@ def read_ties(
     return Ties(consent.list_sellers(), max(sizes, default=0), holder, predecessors_seller)
 
 
-def note_size(history: History, size: int) -> None:
+def note_size(history: ProjectHistory, size: int) -> None:
     if abs(size - int(history.get(_SIZE_TOPIC) or 0)) > _SIZE_STEP_BYTES:
         history.put(_SIZE_TOPIC, {b"": b"%d" % size})
 
 
-def _find_token(link: Link, short_id: str) -> str:
+def _find_token(link: NodeLink, short_id: str) -> str:
     job = link.find_job(short_id)
     return get_token(job) if job else "unknown"  # it may have been a token's

@@ -8,11 +8,11 @@ from econode.errors import Error
 from econode.exec.display import YES, Display
 from econode.exec.environments.conda.conda_solving import describe_tools
 from econode.exec.environments.conda.program_packages import Toolchain, read_home_version
-from econode.exec.folders.history import History
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.history import ProjectHistory
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.place.candidates import Candidate
 from econode.problem import Problem
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from econode.text.wording import flag
 
 _TOPIC = "toolchains"
@@ -20,7 +20,7 @@ _TOPIC = "toolchains"
 
 def offer_toolchain(
     display: Display,
-    consent: Consent,
+    consent: FolderConsent,
     is_confirmed: bool,
     toolchain: Toolchain,
     program: str,
@@ -42,7 +42,7 @@ def offer_toolchain(
     if toolchain.companions:
         line += f" (with {', '.join(toolchain.companions)})"
     key = toolchain.package.encode()
-    with closing(History(os.fsdecode(consent.project), consent.token)) as history:
+    with closing(ProjectHistory(os.fsdecode(consent.project), consent.token)) as history:
         if is_confirmed or history.get(_TOPIC, key) is not None:
             display.print_status_once(f"{line}, so that goes along")
             return specs
@@ -55,13 +55,15 @@ def offer_toolchain(
     raise Problem("seller-failed", line, remedy=remedy)
 
 
-def is_remembered(toolchain: Toolchain, consent: Consent) -> bool:
+def is_remembered(toolchain: Toolchain, consent: FolderConsent) -> bool:
     """Whether the user has agreed to bring a toolchain for all later runs."""
-    with closing(History(os.fsdecode(consent.project), consent.token)) as history:
+    with closing(ProjectHistory(os.fsdecode(consent.project), consent.token)) as history:
         return history.get(_TOPIC, toolchain.package.encode()) is not None
 
 
-def _choose_version(toolchain: Toolchain, wanted: str, target: Target) -> tuple[list[str], str]:
+def _choose_version(
+    toolchain: Toolchain, wanted: str, target: TargetPlatform
+) -> tuple[list[str], str]:
     """The closest version that conda-forge has: how to ask for it, and its full number."""
     numbers = wanted.split(".") if wanted else []
     for length in range(len(numbers), 0, -1):

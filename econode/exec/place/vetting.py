@@ -11,7 +11,7 @@ from econode.exec.formats.revisions import REVISION_MIN, REVISION_OF_OWN_FOLDERS
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from econode.schemas.commands import CommandBid
 from econode.text.memory_sizes import format_memory_size
 from econode.text.quantities import format_count, render_duration
@@ -115,9 +115,9 @@ def explain_whole_system(options: Options, terms: Done) -> str:
     return explain_whole_copy(options, terms)
 
 
-def read_target(machine: str, response: Done) -> Target:
+def read_target(machine: str, response: Done) -> TargetPlatform:
     """A seller's platform, from the processor in its bid and its response to a probe."""
-    return Target(
+    return TargetPlatform(
         machine or MACHINE,
         response.glibc,
         response.has_gpu,

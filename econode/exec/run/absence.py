@@ -5,8 +5,8 @@ from collections.abc import Callable, Sequence
 from econode.exec import routes
 from econode.exec.describe.options import Options
 from econode.exec.folders.baseline import note_unfetched
-from econode.exec.folders.sending.consent import Consent
-from econode.exec.link import Link
+from econode.exec.folders.sending.consent import FolderConsent
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.place.candidates import make_advice
 from econode.problem import Problem
@@ -15,8 +15,8 @@ from econode.text.quantities import DAY_MS, format_count
 
 def arrange_absence(
     options: Options,
-    link: Link,
-    consent: Consent,
+    link: NodeLink,
+    consent: FolderConsent,
     payloads: Sequence[SellerPayload],
     may_be_off: bool,
     send_rest: Callable[[], bool] | None = None,

@@ -16,8 +16,8 @@ from econode.exec.folders.chunking import batch_keys
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.staging import Places, Staging, locate_chunks
 from econode.exec.formats.manifest import count_bytes, split_keys
-from econode.exec.formats.messages import Piece
-from econode.exec.link import Seller
+from econode.exec.formats.messages import FilePiece
+from econode.exec.link import SellerLink
 from econode.exec.transfer import download_batches
 from econode.problem import InvalidBytes, Problem
 from econode.project.filtering import is_version_control
@@ -30,19 +30,19 @@ _BYTES_PER_PIECE = 256
 class EarlyDownload:
     """Writes the pieces that a seller announces into `staging`, in a thread of its own."""
 
-    def __init__(self, seller: Seller, project: Project, job: str, baseline: Baseline) -> None:
+    def __init__(self, seller: SellerLink, project: Project, job: str, baseline: Baseline) -> None:
         self.staging = Staging(project, job)
         self._seller = seller
         self._project = project
         self._job = job
         self._baseline = baseline
-        self._waiting = SimpleQueue[Piece | None]()
+        self._waiting = SimpleQueue[FilePiece | None]()
         self._pieces_bytes = 0
         self._fetched_before: set[bytes] = set()
         self._thread: threading.Thread | None = None
         self._is_ending = False
 
-    def add_pieces(self, pieces: Sequence[Piece]) -> None:
+    def add_pieces(self, pieces: Sequence[FilePiece]) -> None:
         if self._thread is None:
             from econode.exec.folders.receiving.placing import name_placed_topic  # slow to import
 

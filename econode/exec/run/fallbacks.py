@@ -5,25 +5,27 @@ from econode.exec.describe.options import Options
 from econode.exec.display import format_bytes
 from econode.exec.formats import messages
 from econode.exec.formats.manifest import count_bytes
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack.environment import SNAPSHOT_BYTES_MAX
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.place.candidates import Candidate
 from econode.exec.run.purchase import order_upload
-from econode.exec.run.upload import Upload, Uploader
-from econode.schemas.starts import Spare
+from econode.exec.run.upload import UploadedPayload, Uploader
+from econode.schemas.starts import FallbackOrder
 
 
 def make_fallback(
-    options: Options, link: Link, uploader: Uploader, payload: SellerPayload
-) -> Spare:
+    options: Options, link: NodeLink, uploader: Uploader, payload: SellerPayload
+) -> FallbackOrder:
     """Store a payload at the user's node, and return its order. Raises Problem or OSError."""
     shipment, seller = payload.shipment, payload.candidate.seller
     depot = seller.to_depot()
     included = uploader.upload_surroundings(payload, seller, depot)
     manifest = transfer.upload(depot, shipment.entries.values(), shipment.open_chunks, None)
-    encoded = messages.encode(order_upload(options, link, Upload(payload, manifest, included)))
-    return Spare(seller.peer, encoded, options.cores, options.memory_bytes)
+    encoded = messages.encode(
+        order_upload(options, link, UploadedPayload(payload, manifest, included))
+    )
+    return FallbackOrder(seller.peer, encoded, options.cores, options.memory_bytes)
 
 
 def explain_immovable(bought: SellerPayload, has_input: bool) -> str | None:

@@ -17,7 +17,7 @@ from econode.exec.folders.baseline import note_unfetched
 from econode.exec.formats.messages import Done, Interrupt, Outcome
 from econode.exec.formats.streams import MAIN_TERMINAL, Open
 from econode.exec.run.early_download import EarlyDownload
-from econode.exec.run.purchase import Purchase
+from econode.exec.run.purchase import CommandPurchase
 from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
 from econode.exec.run.standard_input import forward_input
 from econode.functions.termination import start_thread
@@ -37,7 +37,7 @@ class Ending(msgspec.Struct, frozen=True):
 
 
 def attend(
-    purchase: Purchase, early: EarlyDownload, report_abandoned: Callable[[str], None]
+    purchase: CommandPurchase, early: EarlyDownload, report_abandoned: Callable[[str], None]
 ) -> Ending | None:
     """None if the user has interrupted the command, and no outcome has come. Raises Problem.
 

@@ -11,13 +11,13 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
-from econode.exec.display import Display, Meter, format_bytes
-from econode.exec.folders.history import History
+from econode.exec.display import Display, ProgressMeter, format_bytes
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.formats.messages import OFFSET_PAST_LOG_END
-from econode.exec.pack.system_supply import Supplier, send_lacking
+from econode.exec.pack.system_supply import SystemSupplier, send_lacking
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.system.listings import PartCache, Summary
-from econode.exec.system.parts import Part
+from econode.exec.system.listings import PartCache, PartSummary
+from econode.exec.system.parts import SystemFolder
 from econode.exec.system.reading import ListedPart
 from econode.functions.termination import start_thread
 from econode.problem import Problem
@@ -27,23 +27,27 @@ _TOPIC = "job late system"
 _POLL_SECONDS = 0.25
 
 
-def note_unsent(history: History, job: str, supplier: Supplier) -> None:
+def note_unsent(history: ProjectHistory, job: str, supplier: SystemSupplier) -> None:
     listings = [(x.cache.part, x.recipe) for x in supplier.parts if isinstance(x, ListedPart)]
     history.put(_TOPIC, {job.encode(): msgspec.msgpack.encode(listings)})
 
 
 def send_rest(
-    history: History, job: str, command: RemoteCommand, supplier: Supplier, display: Display
+    history: ProjectHistory,
+    job: str,
+    command: RemoteCommand,
+    supplier: SystemSupplier,
+    display: Display,
 ) -> bool:
     """Return True once the seller has all, or False at the job's end. Raises Problem."""
 
-    def make_meter(size: int) -> Meter:
+    def make_meter(size: int) -> ProgressMeter:
         display.print_status_once(
             f"the rest of your system follows ({format_bytes(size)}), so keep this machine on; "
             + flag("--no-system")
             + " runs a job without it"
         )
-        return Meter(display, "sending the rest of your system:", size)
+        return ProgressMeter(display, "sending the rest of your system:", size)
 
     sent = _begin_sending(supplier, display, make_meter)
     try:
@@ -71,13 +75,15 @@ def send_rest(
 
 
 @contextmanager
-def resume(history: History, job: str, command: RemoteCommand, display: Display) -> Iterator[None]:
+def resume(
+    history: ProjectHistory, job: str, command: RemoteCommand, display: Display
+) -> Iterator[None]:
     """During the block, supply a job whose system has not fully arrived."""
     parts = []
     if stored := history.get(_TOPIC, job.encode()):
         with suppress(FileNotFoundError, msgspec.DecodeError):
-            listings = msgspec.msgpack.decode(stored, type=list[tuple[Part, bytes]])
-            parts = [ListedPart(PartCache(x), Summary(0, 0, recipe=y)) for x, y in listings]
+            listings = msgspec.msgpack.decode(stored, type=list[tuple[SystemFolder, bytes]])
+            parts = [ListedPart(PartCache(x), PartSummary(0, 0, recipe=y)) for x, y in listings]
         if not parts:
             display.print_status_once(
                 "the listing of your system is gone, so the job gets no more files. If it is"
@@ -86,9 +92,11 @@ def resume(history: History, job: str, command: RemoteCommand, display: Display)
     if not parts:
         yield
         return
-    supplier = Supplier(command.seller, parts, display)
+    supplier = SystemSupplier(command.seller, parts, display)
     supplier.start()
-    _begin_sending(supplier, display, lambda _: Meter(None, ""))  # a bar would mix with the log
+    _begin_sending(
+        supplier, display, lambda _: ProgressMeter(None, "")
+    )  # a bar would mix with the log
     try:
         yield
     finally:
@@ -96,7 +104,7 @@ def resume(history: History, job: str, command: RemoteCommand, display: Display)
 
 
 def _begin_sending(
-    supplier: Supplier, display: Display, make_meter: Callable[[int], Meter]
+    supplier: SystemSupplier, display: Display, make_meter: Callable[[int], ProgressMeter]
 ) -> Future[None]:
     sent = Future[None]()
 

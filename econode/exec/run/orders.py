@@ -23,7 +23,7 @@ class Zone(NamedTuple):
     rule: str
 
 
-class Site(msgspec.Struct, frozen=True):
+class CommandSite(msgspec.Struct, frozen=True):
     """The surroundings of a command at one seller. Its project appears at `path`."""
 
     path: bytes
@@ -64,7 +64,7 @@ def make_order(
     job: bytes,
     bid: CommandBid,
     terms: Done,
-    site: Site,
+    site: CommandSite,
     argv: Sequence[str],
     variables: Mapping[str, str],
     **fields: Any,

@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 
 from econode.exec.describe.forms import PortPair
 from econode.exec.formats.streams import SEGMENT_BYTES_MAX, STREAMS_MAX, Open
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
 from econode.functions.termination import start_thread
 from econode.machine.local_peers import is_own_connection
@@ -36,7 +36,7 @@ class Forwarder:
         if error_type is None:
             wait(list(self._downloads), _LAST_OUTPUT_SECONDS)
 
-    def start(self, seller: Seller, run: bytes) -> list[int]:
+    def start(self, seller: SellerLink, run: bytes) -> list[int]:
         """Returns the local ports."""
         ports = [listener.getsockname()[1] for listener in self._listeners.values()]
         for port, (pair, listener) in zip(ports, self._listeners.items(), strict=True):
@@ -46,7 +46,7 @@ class Forwarder:
             start_thread(self._accept, listener, seller, run, pair.remote)
         return ports
 
-    def _accept(self, listener: socket.socket, seller: Seller, run: bytes, port: int) -> None:
+    def _accept(self, listener: socket.socket, seller: SellerLink, run: bytes, port: int) -> None:
         with suppress(OSError):  # the listener was closed
             while True:
                 connection, _ = listener.accept()
@@ -64,7 +64,7 @@ class Forwarder:
                     self._slots.acquire()
                 start_thread(self._serve, connection, seller, Open(run, make_stream_number(), port))
 
-    def _serve(self, connection: socket.socket, seller: Seller, request: Open) -> None:
+    def _serve(self, connection: socket.socket, seller: SellerLink, request: Open) -> None:
         try:
             with connection, ExitStack() as cleanup:
                 stream = RemoteStream(seller, request)

@@ -1,4 +1,4 @@
-"""Reads the `Site` of a project's command from its payload, and from this machine."""
+"""Reads the `CommandSite` of a project's command from its payload, and from this machine."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -12,7 +12,7 @@ from econode.exec.formats.messages import Order
 from econode.exec.pack import includes
 from econode.exec.pack.environment import Environment
 from econode.exec.pack.payload import SellerPayload
-from econode.exec.run.orders import Site, Zone, make_order
+from econode.exec.run.orders import CommandSite, Zone, make_order
 
 
 def order_payload(
@@ -32,7 +32,7 @@ def order_payload(
     )
 
 
-def _read_site(options: Options, payload: SellerPayload, argv: Sequence[str]) -> Site:
+def _read_site(options: Options, payload: SellerPayload, argv: Sequence[str]) -> CommandSite:
     shipment, packed = payload.shipment, payload.environment
     environment = replace(
         packed,
@@ -41,7 +41,7 @@ def _read_site(options: Options, payload: SellerPayload, argv: Sequence[str]) ->
     )
     if shipment.scan.dependencies:
         environment = _add_renv(payload, argv, environment)
-    return Site(
+    return CommandSite(
         shipment.scope.root,
         environment,
         _choose_zone(packed, options.variables),

@@ -8,15 +8,15 @@ from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.folders.baseline import note_attendant, note_mcp_job
 from econode.exec.formats.messages import Order
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import SellerPayload
-from econode.exec.place.auction import Ranking
+from econode.exec.place.auction import RankedBids
 from econode.exec.place.candidates import Candidate
 from econode.exec.run import standard_input
 from econode.exec.run.orders import borrows_cores, count_cores_to_buy
 from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.run.upload import Upload
+from econode.exec.run.upload import UploadedPayload
 from econode.machine.machine_size import count_cores
 from econode.schemas.commands import CommandBid
 from econode.text.quantities import format_count
@@ -25,13 +25,13 @@ from econode.text.wording import Text, flag, join
 _CLEARLY_BIGGER = 2
 
 
-class Purchase(msgspec.Struct, frozen=True):
+class CommandPurchase(msgspec.Struct, frozen=True):
     payload: SellerPayload
     order: Order
     command: RemoteCommand
 
 
-def buy(options: Options, link: Link, sent: Upload, follows: bool) -> Purchase:
+def buy(options: Options, link: NodeLink, sent: UploadedPayload, follows: bool) -> CommandPurchase:
     """The baseline is saved first, so `econode job fetch` works even if this process is killed."""
     shipment, candidate = sent.payload.shipment, sent.payload.candidate
     has_input = not options.has_terminal and standard_input.has_input(options, link.display)
@@ -50,11 +50,15 @@ def buy(options: Options, link: Link, sent: Upload, follows: bool) -> Purchase:
     link.display.forward_signals(command.send_signal)
     if not (options.is_detached or order.idle_s):
         link.display.announce_attended(link.job)
-    return Purchase(sent.payload, order, command)
+    return CommandPurchase(sent.payload, order, command)
 
 
 def order_upload(
-    options: Options, link: Link, sent: Upload, has_input: bool = False, follows: bool = False
+    options: Options,
+    link: NodeLink,
+    sent: UploadedPayload,
+    has_input: bool = False,
+    follows: bool = False,
 ) -> Order:
     """The order of a single command, with this process's streams."""
     terminals = [] if options.is_detached else link.display.terminals
@@ -84,7 +88,7 @@ def order_upload(
 
 
 def announce_award(
-    options: Options, link: Link, ranking: Ranking, winner: Candidate, starts_later: bool
+    options: Options, link: NodeLink, ranking: RankedBids, winner: Candidate, starts_later: bool
 ) -> None:
     bid, name = winner.bid, winner.seller.name
     cores = count_cores_to_buy(options, bid)

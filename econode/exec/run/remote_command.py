@@ -13,28 +13,28 @@ from econode.exec import transfer
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
 from econode.exec.formats import messages
-from econode.exec.formats.manifest import Entry, count_bytes, make_key
+from econode.exec.formats.manifest import ManifestEntry, count_bytes, make_key
 from econode.exec.formats.messages import (
     Collect,
     Collected,
     Done,
     Fetched,
+    FilePiece,
     Leftovers,
     Order,
     Outcome,
-    Piece,
     Poll,
     Progress,
 )
 from econode.exec.formats.steps import CloseOutput, Signal
-from econode.exec.link import Seller, SellerFailed
-from econode.formats.direct_packs import MS_MAX, RUN_TERMS, Head, encode_input
-from econode.functions.remote.line import Ending
+from econode.exec.link import SellerFailed, SellerLink
+from econode.formats.direct_packs import MS_MAX, RUN_TERMS, PackHead, encode_input
+from econode.functions.remote.line import PackEnding
 from econode.problem import Problem
 
 if TYPE_CHECKING:
     from econode.exec.folders.receiving.delivery import Delivery
-    from econode.exec.folders.receiving.placing import Report
+    from econode.exec.folders.receiving.placing import DeliveryReport
 
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
@@ -49,7 +49,7 @@ FORGOTTEN_REMEDY = "its log is gone, and so are any files that you have not fetc
 class CommandForgotten(SellerFailed):
     """The seller no longer has a command, so its results will never come."""
 
-    def __init__(self, seller: Seller) -> None:
+    def __init__(self, seller: SellerLink) -> None:
         super().__init__(seller.name, "it no longer has this command", FORGOTTEN_REMEDY)
 
 
@@ -64,23 +64,25 @@ def encode_purchase(
     hold_ms = min(limit_ms, MS_MAX if has_whole_budget else _FIRST_HOLD_MS)
     if (order.is_array or order.is_checked) and budget is not None:
         hold_ms = _SHARED_HOLD_MS
-    data = encode_input(Head(hold_ms, 0, 1, cores, memory_bytes), [messages.encode(order)])
+    data = encode_input(PackHead(hold_ms, 0, 1, cores, memory_bytes), [messages.encode(order)])
     return data, limit_ms
 
 
 class RemoteCommand:
     """Buys one run, follows its log and fetches its files. Methods raise Problem."""
 
-    def __init__(self, seller: Seller, run: bytes | None = None, will_fetch: bool = False) -> None:
+    def __init__(
+        self, seller: SellerLink, run: bytes | None = None, will_fetch: bool = False
+    ) -> None:
         self._will_fetch = will_fetch
-        self.changes: list[Entry] = []
+        self.changes: list[ManifestEntry] = []
         """Those of the last `fetch`."""
         self._enclosed: dict[bytes, bytes] = {}
         """The chunks that have come with the outcome."""
         self.run = run or secrets.token_bytes(16)
         self.seller = seller
         self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
-        self._purchase: Future[Ending] | None = None
+        self._purchase: Future[PackEnding] | None = None
         self.cancel: Callable[[], None] = lambda: None
 
     def buy(self, order: Order, cores: int, options: Options) -> None:
@@ -142,7 +144,7 @@ class RemoteCommand:
         on_phase: Callable[[Progress], None],
         *,
         waits: bool = True,
-        on_pieces: Callable[[Sequence[Piece]], None] | None = None,
+        on_pieces: Callable[[Sequence[FilePiece]], None] | None = None,
     ) -> Outcome | None:
         """Pass the whole output to `write`, and return the outcome.
 
@@ -174,7 +176,7 @@ class RemoteCommand:
 
     def fetch(
         self, outcome: Outcome | None, delivery: "Delivery", display: Display | None
-    ) -> "Report":
+    ) -> "DeliveryReport":
         """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
         from econode.exec.folders.receiving.judging import RunEnd  # the delivery has imported it
 
@@ -199,7 +201,7 @@ class RemoteCommand:
             return self.seller.ask(Collect(self.run), Collected).changes
         return outcome.changes
 
-    def list_changes(self, outcome: Outcome | None) -> list[Entry]:
+    def list_changes(self, outcome: Outcome | None) -> list[ManifestEntry]:
         return transfer.download_manifest(self.seller, self.find_changes(outcome), self._enclosed)
 
     def download(self, display: Display | None, keys: list[bytes]) -> Iterator[bytes]:

@@ -11,7 +11,7 @@ from typing import TypeVar
 from econode.exec.formats import messages
 from econode.exec.formats.messages import Done
 from econode.exec.formats.streams import WINDOW, Close, Open, Read, Segment, Size, Write
-from econode.exec.link import Seller, Sent
+from econode.exec.link import SellerLink, Sent
 from econode.functions.termination import start_thread
 from econode.problem import Problem
 
@@ -22,7 +22,7 @@ _IDLE_WINDOW = 2
 class RemoteStream:
     """One thread may read while others write. Methods raise Problem."""
 
-    def __init__(self, seller: Seller, request: Open) -> None:
+    def __init__(self, seller: SellerLink, request: Open) -> None:
         self._seller = seller
         self._address = request.run, request.stream
         self._is_interactive = request.port is None

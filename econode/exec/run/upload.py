@@ -16,15 +16,15 @@ from econode.exec import transfer
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
 from econode.exec.formats import messages
-from econode.exec.formats.manifest import Entry, encode_manifest
+from econode.exec.formats.manifest import ManifestEntry, encode_manifest
 from econode.exec.formats.messages import BATCH_BYTES, Chunks, Done, Expect, Forget, Lacking
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.exec.pack.environment import SystemFiles
 from econode.exec.pack.payload import SellerPayload
 from econode.problem import Problem
 
 if TYPE_CHECKING:
-    from econode.exec.pack.system_supply import Supplier
+    from econode.exec.pack.system_supply import SystemSupplier
 
 _WAITING_BATCHES_MAX = 4
 _QUESTIONS_AT_ONCE = 4
@@ -33,7 +33,7 @@ _BYTES_PER_ITEM = 128
 _RECIPE_BYTES_MAX = 64 << 10
 
 
-class Upload(msgspec.Struct, frozen=True):
+class UploadedPayload(msgspec.Struct, frozen=True):
     """A payload at its seller, with the recipes of its two manifests."""
 
     payload: SellerPayload
@@ -51,7 +51,7 @@ class Uploader:
         self._options = options
         self._display = display
         self._early: EarlyUpload | None = None
-        self.suppliers: dict[str, Supplier] = {}
+        self.suppliers: dict[str, SystemSupplier] = {}
         """One for each seller that gets files on demand."""
 
     def close(self) -> None:
@@ -60,7 +60,7 @@ class Uploader:
             self._early.abandon()
 
     def begin_early(
-        self, seller: Seller, root: bytes, on_start: Callable[[], object]
+        self, seller: SellerLink, root: bytes, on_start: Callable[[], object]
     ) -> "EarlyUpload":
         self._early = EarlyUpload(seller, root, on_start)
         return self._early
@@ -70,7 +70,7 @@ class Uploader:
             self._early.wait()
             self._early = None
 
-    def upload(self, payload: SellerPayload) -> Upload:
+    def upload(self, payload: SellerPayload) -> UploadedPayload:
         """Send all of a single command's payload."""
         shipment, seller = payload.shipment, payload.candidate.seller
         included = self.upload_surroundings(payload, seller)
@@ -78,10 +78,10 @@ class Uploader:
         source = shipment.open_unhashed_chunks
         entries, root = shipment.entries.values(), shipment.scope.root
         manifest = transfer.upload(seller, entries, source, self._display, history, root)
-        return Upload(payload, manifest, included)
+        return UploadedPayload(payload, manifest, included)
 
     def upload_surroundings(
-        self, payload: SellerPayload, seller: Seller, host: Seller | None = None
+        self, payload: SellerPayload, seller: SellerLink, host: SellerLink | None = None
     ) -> bytes:
         """Clear the seller's cache if asked, and send the included files. Returns their recipe.
 
@@ -98,14 +98,16 @@ class Uploader:
             self._send_system(seller, environment.system_files)
         return recipe
 
-    def _send_system(self, seller: Seller, files: SystemFiles) -> None:
+    def _send_system(self, seller: SellerLink, files: SystemFiles) -> None:
         """Send the whole copy, or begin to supply files on demand. The seller has the listings."""
         from econode.exec.pack import system_supply  # slow to import
 
         if files.whole_copy_reason:
             system_supply.send_whole_copy(seller, files, self._display)
         elif seller.peer not in self.suppliers:
-            self.suppliers[seller.peer] = system_supply.Supplier(seller, files.parts, self._display)
+            self.suppliers[seller.peer] = system_supply.SystemSupplier(
+                seller, files.parts, self._display
+            )
             self.suppliers[seller.peer].start()
 
     def stop_supplying(self) -> None:
@@ -117,7 +119,7 @@ class Uploader:
 @dataclass
 class _Batch:
     chunks: dict[bytes, bytes] = field(default_factory=dict)
-    files: list[Entry] = field(default_factory=list)
+    files: list[ManifestEntry] = field(default_factory=list)
     size: int = 0
 
 
@@ -130,7 +132,7 @@ class EarlyUpload:
     Less than a batch is never sent, since a small change goes with its offer in one round trip.
     """
 
-    def __init__(self, seller: Seller, root: bytes, on_start: Callable[[], object]) -> None:
+    def __init__(self, seller: SellerLink, root: bytes, on_start: Callable[[], object]) -> None:
         self._seller = seller.with_timeout(0)
         self._root = root
         self._on_start = on_start
@@ -150,7 +152,7 @@ class EarlyUpload:
         self._batch.size += len(chunk) + _BYTES_PER_ITEM
         return True
 
-    def end_file(self, entry: Entry | None) -> None:
+    def end_file(self, entry: ManifestEntry | None) -> None:
         is_whole = self._has_chunks and not self._has_gap
         if entry is not None and is_whole and len(entry.content) <= _RECIPE_BYTES_MAX:
             self._batch.files.append(entry)

@@ -15,7 +15,7 @@ from econode.exec.display import describe_cost
 from econode.exec.folders.baseline import Baseline
 from econode.exec.folders.receiving.accepting import Acceptance
 from econode.exec.folders.receiving.outdated import OutdatedFiles
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.job import JobStatus
 from econode.exec.path_names import PathNames
 from econode.exec.place.refusals import explain_no_seller
@@ -23,7 +23,7 @@ from econode.exec.preparation import JobPreparer
 from econode.exec.routes import CANCEL, SHOW
 from econode.exec.sweeps.coordinator import LocalWorker, SweepCoordinator
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
-from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.resume_log import SweepItem
 from econode.exec.sweeps.run_records import Present, list_baseline, list_changed
 from econode.exec.sweeps.scout import Scout
 from econode.exec.sweeps.seller_workers import Crew
@@ -34,12 +34,12 @@ from econode.text.wording import Text, flag
 
 if TYPE_CHECKING:
     from econode.exec.checks.vote import Witness
-    from econode.exec.checks.witnesses import Task
+    from econode.exec.checks.witnesses import WitnessTask
 
 _REPORT_SECONDS = 1.0
 
 
-class OwnMachine(Protocol):
+class SweepHome(Protocol):
     """The user's own machine, as a worker of a sweep and as a witness of a check.
 
     Both need a seller's checkouts and containers, which only the node's package has. So only the
@@ -54,11 +54,11 @@ class OwnMachine(Protocol):
     ) -> LocalWorker:
         """Call this only if there are slots. Raises Problem or OSError."""
 
-    def make_witness(self, options: Options, task: "Task") -> "Witness":
+    def make_witness(self, options: Options, task: "WitnessTask") -> "Witness":
         """Raises Problem if this machine cannot be one."""
 
 
-def attend_sweep(sweep: Sweep, preparer: JobPreparer, own: OwnMachine | None) -> int:
+def attend_sweep(sweep: Sweep, preparer: JobPreparer, own: SweepHome | None) -> int:
     """Returns the exit code. Raises Problem."""
     interrupt_on_termination()
     if not sweep.pending:
@@ -73,9 +73,7 @@ def attend_sweep(sweep: Sweep, preparer: JobPreparer, own: OwnMachine | None) ->
         return _Attendant(crew, preparer).run()
 
 
-def _gather(
-    sweep: Sweep, preparer: JobPreparer, own: OwnMachine | None, cleanup: ExitStack
-) -> Crew:
+def _gather(sweep: Sweep, preparer: JobPreparer, own: SweepHome | None, cleanup: ExitStack) -> Crew:
     options, link = sweep.options, sweep.link
     if own is not None and sweep.has_partners_inputs():
         link.display.print_status("no input runs on this machine, since a job has written them")
@@ -100,16 +98,16 @@ def _gather(
     sampler = None
     if options.is_checked:
         from econode.exec.checks.recruiter import Recruiter  # slow to import
-        from econode.exec.sweeps.sampler import Sampler
+        from econode.exec.sweeps.sampler import SweepSampler
 
         make_own = own.make_witness if own else None
         recruiter = Recruiter(options, link, sweep.consent, preparer, sweep.program, make_own)
-        sampler = Sampler(packed, coordinator, home, recruiter)
+        sampler = SweepSampler(packed, coordinator, home, recruiter)
         sampler.require_checkers()
     return Crew(packed, preparer.uploader, coordinator, home, sampler)
 
 
-def _close(status: JobStatus, done: int, failures: Mapping[Item, Text]) -> str:
+def _close(status: JobStatus, done: int, failures: Mapping[SweepItem, Text]) -> str:
     """Report the job's end. Returns its cost, as the end of a line."""
     reason = next((f"{item.text}: {why}" for item, why in failures.items()), "")
     with suppress(Problem):  # the node has just stopped
@@ -278,7 +276,7 @@ class _Attendant:
             line += f" (ran {', '.join(counts)})"
         line += _close(self._sweep.status, coordinator.done, failures)
         remedy = "; " + flag("--resume") + " runs only the failed inputs" if failures else ""
-        if coordinator.report == Report():
+        if coordinator.report == DeliveryReport():
             self._display.print_status(line + remedy)
             return 1 if failures else 0
         reporter = make_reporter(self._link, self._shipment)

@@ -21,14 +21,14 @@ from typing import IO
 from msgspec.structs import replace
 
 from econode.exec import routes, transfer
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.formats.manifest import Entry
+from econode.exec.formats.manifest import ManifestEntry
 from econode.exec.formats.messages import BATCH_BYTES, STDERR, STDOUT, Outcome
 from econode.exec.link import SellerFailed
 from econode.exec.sweeps.notes import explain_failure
-from econode.exec.sweeps.resume_log import Item
-from econode.exec.sweeps.resumption import Recorder
+from econode.exec.sweeps.resume_log import SweepItem
+from econode.exec.sweeps.resumption import SweepRecorder
 from econode.exec.sweeps.run_records import stamp
 from econode.exec.sweeps.sweep import PackedSweep
 from econode.problem import Problem
@@ -42,7 +42,7 @@ from econode.schemas.sweeps import (
 from econode.text.wording import Text, flag
 
 Output = Mapping[int, IO[bytes]]
-Work = Callable[[Item, SweepRun, Output], Outcome]
+Work = Callable[[SweepItem, SweepRun, Output], Outcome]
 """Runs or fetches one input. Raises Problem or OSError if its machine has failed it."""
 _EAGER_SECONDS = 3.0
 _EAGER_TURN_SECONDS = 0.05
@@ -89,7 +89,7 @@ class LocalWorker(SweepWorker):
     def shares_real_folder(self) -> bool:
         return False
 
-    def open_chunks(self, entries: Collection[Entry]) -> transfer.ChunkSource:
+    def open_chunks(self, entries: Collection[ManifestEntry]) -> transfer.ChunkSource:
         """The source of the files that sellers get."""
         return self._shipment.open_chunks(entries)
 
@@ -109,17 +109,17 @@ class SweepCoordinator:
         self._link = sweep.link
         self._display = sweep.link.display
         self.items = sorted(sweep.pending, key=lambda item: item not in packed.home_only)
-        self.failures: dict[Item, Text] = {
+        self.failures: dict[SweepItem, Text] = {
             item: _NOT_SENT if item in packed.home_only else "no machine could run it"
             for item in sweep.pending
         }
         """For each input that has not succeeded, the reason to give if the sweep ends now."""
         self._plans = {item: packed.plan_run(item) for item in sweep.pending}
-        self._reports: dict[Item, Report] = {}
+        self._reports: dict[SweepItem, DeliveryReport] = {}
         """The deliveries of the runs that have yet to be recorded."""
         project = packed.shipment.project
         self._prefix = project.prefix
-        self._recorder = Recorder(
+        self._recorder = SweepRecorder(
             sweep.resume_log, sweep.link.short_id, project, sweep.list_skipped_keys()
         )
         self.workers: list[SweepWorker] = []
@@ -129,7 +129,7 @@ class SweepCoordinator:
         self.failed = 0
         self.failing_sellers: set[str] = set()
         self.runs_by_location = Counter[str]()
-        self.report = Report()
+        self.report = DeliveryReport()
         self.fatal_error: BaseException | None = None
         self.is_over = threading.Event()
         self._news = threading.Event()
@@ -251,7 +251,7 @@ class SweepCoordinator:
 
     def _finish(self, worker: SweepWorker, run: SweepRun, outcome: Outcome, output: Output) -> None:
         item = self.items[run.index]
-        failure = outcome.failure or explain_failure(outcome.exit_code or 0, Report())
+        failure = outcome.failure or explain_failure(outcome.exit_code or 0, DeliveryReport())
         with self._display.lock:
             if self.is_over.is_set():
                 return
@@ -273,15 +273,15 @@ class SweepCoordinator:
                 self.done += 1
             worker.results.append(_make_result(run, outcome))
 
-    def _record(self, item: Item, failure: str) -> str:
+    def _record(self, item: SweepItem, failure: str) -> str:
         plan = self._plans[item]
         if (report := self._reports.pop(item, None)) is None:  # it has changed the real folder
             files = filter(os.path.isfile, (self._prefix + name for name in plan.names))
             plan = replace(plan, stamps={path: stamp(path) for path in (*plan.stamps, *files)})
-        return self._recorder.note(item.key, plan, report or Report(), failure)
+        return self._recorder.note(item.key, plan, report or DeliveryReport(), failure)
 
     @contextmanager
-    def stop_if_undelivered(self, item: Item) -> Iterator[None]:
+    def stop_if_undelivered(self, item: SweepItem) -> Iterator[None]:
         try:
             yield
         except OSError as error:  # further results would be paid for, and lost as well
@@ -292,7 +292,7 @@ class SweepCoordinator:
             self.is_over.set()
             raise
 
-    def conclude(self, item: Item, report: Report, outcome: Outcome) -> Outcome:
+    def conclude(self, item: SweepItem, report: DeliveryReport, outcome: Outcome) -> Outcome:
         """Add a run's delivery to the job's. The input fails if its files clash with another's."""
         with self._display.lock:
             self.report.add(report)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from econode.exec import routes, transfer
 from econode.exec.folders.project import FileChanged
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.formats.manifest import Entry, count_bytes
+from econode.exec.formats.manifest import ManifestEntry, count_bytes
 from econode.exec.formats.queue_messages import WAITING_MAX, ListQueue, QueueListing
 from econode.exec.formats.sweep_rules import deal
 from econode.exec.inputs.inherited import describe_source
@@ -28,7 +28,7 @@ from econode.exec.run.remote_command import (
 from econode.exec.run.upload import Uploader
 from econode.exec.sweeps.division import find_path
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
-from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.resume_log import SweepItem
 from econode.exec.sweeps.resumption import name_source
 from econode.exec.sweeps.sweep import PackedSweep, Sweep, await_array, interrupt_on_termination
 from econode.problem import Problem
@@ -102,7 +102,7 @@ class _Shares:
             raise Problem("no-seller", detail, remedy="wait until some have started")
 
 
-def _explain_unsent(item: Item, shipment: Shipment) -> Problem:
+def _explain_unsent(item: SweepItem, shipment: Shipment) -> Problem:
     if find_path(shipment, item.text) in shipment.baseline.overlay:
         cause = f"an earlier job has deleted {item.text}, and that change is held"
         way_out = f"accept it, or delete that job's folder in {RESULTS_FOLDER}"
@@ -155,7 +155,7 @@ class _Detacher:
         self._items = packed.sweep.pending
         self._sellers = shares
         self._shares = shares.by_peer
-        self._recipes: dict[Item, bytes] = {}
+        self._recipes: dict[SweepItem, bytes] = {}
         source = self._sweep.source
         self._source = source and describe_source(
             self._sweep.options, self._shipment.scope, self._sweep.entry_point
@@ -198,16 +198,16 @@ class _Detacher:
         baseline.save(self._shipment.project.history, link.short_id)
         notes.save(self._shipment.project.history, link.short_id)
 
-    def _note_input(self, item: Item) -> NotedInput:
+    def _note_input(self, item: SweepItem) -> NotedInput:
         own = [entry.path for entry in self._list_own(item)]
         return NotedInput(
             item.number, os.fsencode(item.text), item.key, b"", own, self._packed.plan_run(item)
         )
 
-    def _list_own(self, item: Item) -> Collection[Entry]:
+    def _list_own(self, item: SweepItem) -> Collection[ManifestEntry]:
         return self._packed.get_own(item).values()
 
-    def _choose_movable(self) -> set[Item]:
+    def _choose_movable(self) -> set[SweepItem]:
         movable = set()
         bytes_left = SPARE_BYTES_MAX
         for item in reversed(self._items):
@@ -241,7 +241,7 @@ class _Detacher:
             if list(self._shares) == peers:
                 return tuple(self._describe(x, sellers[x], x in movable) for x in self._items)
 
-    def _list_room(self, movable: set[Item]) -> list[int]:
+    def _list_room(self, movable: set[SweepItem]) -> list[int]:
         """The most inputs for each seller. The node deals the movable ones again by reputation,
         but the others stay where their files are sent now."""
         shares = self._shares.values()
@@ -255,7 +255,7 @@ class _Detacher:
         count_slots = self._sweep.count_slots
         return count_slots(bid, bid.cores) + count_slots(bid, bid.free_cores)
 
-    def _upload(self, share: _Share, items: list[Item]) -> None:
+    def _upload(self, share: _Share, items: list[SweepItem]) -> None:
         seller = share.command.seller
         source = self._shipment.open_chunks
         share.included = self._uploader.upload_surroundings(self._payloads[seller.peer], seller)
@@ -267,7 +267,7 @@ class _Detacher:
         share.own_manifests = files, manifests
         self._recipes.update(zip(items, recipes, strict=True))
 
-    def _describe(self, item: Item, seller: str, may_move: bool) -> SweepInput:
+    def _describe(self, item: SweepItem, seller: str, may_move: bool) -> SweepInput:
         words, variables = self._sweep.encode_command(item)
         text = os.fsencode(item.text) if self._source else b""
         return SweepInput(

@@ -6,7 +6,7 @@ from collections import ChainMap, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes, list_parents
 
 COMMON_INPUT_BYTES_MAX = 16_000_000
 COMMON_INPUT_FILES_MAX = 1_000
@@ -26,8 +26,8 @@ class Division:
         self, shipment: Shipment, inputs: Collection[bytes], argv: Sequence[str], shares_all: bool
     ) -> None:
         entries = shipment.entries
-        self.common: dict[bytes, Entry] = {}
-        self._own = defaultdict[bytes, dict[bytes, Entry]](dict)
+        self.common: dict[bytes, ManifestEntry] = {}
+        self._own = defaultdict[bytes, dict[bytes, ManifestEntry]](dict)
         self._divide(shipment, set(inputs), argv)
         hidden = [entries[path].recipe for path in entries.keys() - self.common.keys()]
         is_cheap = (
@@ -39,10 +39,10 @@ class Division:
             self.common = dict(entries)
             self._own.clear()
 
-    def get_own(self, input_path: bytes) -> dict[bytes, Entry]:
+    def get_own(self, input_path: bytes) -> dict[bytes, ManifestEntry]:
         return self._own.get(input_path, {})
 
-    def get_entries(self, input_path: bytes) -> Mapping[bytes, Entry]:
+    def get_entries(self, input_path: bytes) -> Mapping[bytes, ManifestEntry]:
         """All that the run of one input sees."""
         own = self.get_own(input_path)
         return ChainMap(own, self.common) if own else self.common
@@ -52,10 +52,10 @@ class Division:
         words = [*argv, *re.findall(r"""[^\s=,;:<>|&()'"]+""", " ".join(argv))]
         entries = shipment.entries
         prefix = shipment.project.prefix
-        links = (path for path, entry in entries.items() if entry.kind is Kind.LINK)
+        links = (path for path, entry in entries.items() if entry.kind is EntryKind.LINK)
         referenced = {find_path(shipment, word) for word in (".", *words)}
         referenced.update(os.path.realpath(prefix + path).removeprefix(prefix) for path in links)
-        folders = {path for path, entry in entries.items() if entry.kind is Kind.FOLDER}
+        folders = {path for path, entry in entries.items() if entry.kind is EntryKind.FOLDER}
         referenced -= folders - inputs
         for path in entries:
             lineage = [path, *list_parents(path)]

@@ -9,7 +9,7 @@ from econode.exec import routes
 from econode.exec.deliver.job_end import await_end
 from econode.exec.formats import messages
 from econode.exec.formats.messages import OFFSET_PAST_LOG_END, Outcome
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS
 from econode.exec.sweeps.notes import NotedInput
 from econode.exec.sweeps.results import poll_part
@@ -21,7 +21,7 @@ _POLLS_PER_SECOND = 200
 
 
 @dataclass(frozen=True)
-class Choice:
+class InputSelection:
     """The inputs to show: those with these `names` or numbers, or else all."""
 
     names: Sequence[str] = ()
@@ -35,7 +35,11 @@ class SweepLogs:
     """
 
     def __init__(
-        self, link: Link, inputs: Sequence[NotedInput], failures: Mapping[int, str], choice: Choice
+        self,
+        link: NodeLink,
+        inputs: Sequence[NotedInput],
+        failures: Mapping[int, str],
+        choice: InputSelection,
     ) -> None:
         self._failures = failures
         self._link = link

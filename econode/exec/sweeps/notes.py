@@ -7,13 +7,13 @@ import msgspec
 from econode.exec import routes
 from econode.exec.display import shorten
 from econode.exec.folders.baseline import load_baseline
-from econode.exec.folders.history import History
-from econode.exec.folders.receiving.placing import Report
-from econode.exec.link import Link
+from econode.exec.folders.history import ProjectHistory
+from econode.exec.folders.receiving.placing import DeliveryReport
+from econode.exec.link import NodeLink
 from econode.exec.sweeps.resume_log import make_items
-from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
+from econode.exec.sweeps.run_records import RunPathFinder, RunPlan, SweepStart
 from econode.problem import Problem
-from econode.project.policy import Hold
+from econode.project.policy import HoldReason
 from econode.schemas.starts import InputSource
 
 TRANSFERS_AT_ONCE = 4
@@ -48,11 +48,11 @@ class SweepNotes(msgspec.Struct, frozen=True):
     source: InputSource | None = None
     """That of a sweep whose `inputs` its predecessors may still change."""
 
-    def save(self, history: History, job: str) -> None:
+    def save(self, history: ProjectHistory, job: str) -> None:
         history.put(f"job {job}", {b"sweep": msgspec.msgpack.encode(self)})
 
 
-def load_notes(history: History, job: str) -> SweepNotes:
+def load_notes(history: ProjectHistory, job: str) -> SweepNotes:
     """Raises Problem."""
     if stored := history.get(f"job {job}", b"sweep"):
         return msgspec.msgpack.decode(stored, type=SweepNotes)
@@ -61,14 +61,14 @@ def load_notes(history: History, job: str) -> SweepNotes:
     raise Problem("not-found", detail, remedy=remedy)
 
 
-def update_notes(link: Link, history: History, job: str) -> SweepNotes:
+def update_notes(link: NodeLink, history: ProjectHistory, job: str) -> SweepNotes:
     """Like `load_notes`, with the inputs that the job has taken from its predecessors by now."""
     notes = load_notes(history, shorten(job))
     if notes.source is None or notes.start is None:
         return notes
     if not (inherited := link.call(routes.SWEEP, prefix=job, first=0).inherited):
         return notes
-    planner = Planner(list(map(os.fsdecode, notes.source.argv)), notes.start.scope)
+    planner = RunPathFinder(list(map(os.fsdecode, notes.source.argv)), notes.start.scope)
     own = {each.text: each.own for each in notes.inputs}
     items = make_items((os.fsdecode(each.text), {}) for each in inherited)
     sent = load_baseline(history, shorten(job)).sent
@@ -84,21 +84,21 @@ def update_notes(link: Link, history: History, job: str) -> SweepNotes:
     return notes
 
 
-def load_failures(history: History, job: str) -> dict[int, str]:
+def load_failures(history: ProjectHistory, job: str) -> dict[int, str]:
     """Why each fetched input has failed, by its index; empty for a success."""
     stored = history.read(f"job {job} results")
     return {int(index): text.decode() for index, text in stored.items()}
 
 
-def note_failure(history: History, job: str, index: int, failure: str) -> None:
+def note_failure(history: ProjectHistory, job: str, index: int, failure: str) -> None:
     history.put(f"job {job} results", {b"%d" % index: failure.encode(errors="replace")})
 
 
-def explain_failure(exit_code: int, report: Report) -> str:
+def explain_failure(exit_code: int, report: DeliveryReport) -> str:
     """Why an input whose files were delivered has failed; empty if it has not."""
     if exit_code:
         return f"exit code {exit_code}"
-    if clashes := [held.entry.path for held in report.held if held.reason is Hold.CHANGED]:
+    if clashes := [held.entry.path for held in report.held if held.reason is HoldReason.CHANGED]:
         name = os.fsdecode(os.path.basename(clashes[0]))
         return f"another run has written {name} too; {OWN_NAMES}"
     return ""

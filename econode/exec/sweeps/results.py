@@ -18,11 +18,11 @@ from econode.exec.folders.baseline import note_delivered
 from econode.exec.folders.inheriting import load_start, note_left
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.judging import DeliveredRun
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.formats import messages
 from econode.exec.formats.messages import OFFSET_PAST_LOG_END, Done, Outcome, Poll, Progress
-from econode.exec.link import Link, Seller
+from econode.exec.link import NodeLink, SellerLink
 from econode.exec.routes import SHOW
 from econode.exec.run.remote_command import (
     CONNECT_TIMEOUT_SECONDS,
@@ -36,7 +36,7 @@ from econode.exec.sweeps.notes import (
     update_notes,
 )
 from econode.exec.sweeps.resume_log import ResumeLog
-from econode.exec.sweeps.resumption import Recorder
+from econode.exec.sweeps.resumption import SweepRecorder
 from econode.exec.sweeps.run_records import list_baseline
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
@@ -48,7 +48,7 @@ _LOST = Outcome(failure="the partner no longer has it")
 
 
 def poll_part(
-    seller: Seller, part: SweepPart, skipped: Collection[int], offset: int
+    seller: SellerLink, part: SweepPart, skipped: Collection[int], offset: int
 ) -> Iterator[tuple[int, RemoteCommand, Progress]]:
     """Yield each input's index, run and progress, without a round trip for each."""
     runs = {x: run for x, run in zip(part.inputs, part.runs, strict=True) if x not in skipped}
@@ -66,7 +66,7 @@ def _has_exit_code(progress: Progress) -> bool:
 class SweepFetch:
     """One `job fetch`. `problems` are those of single sellers. Methods raise Problem or OSError."""
 
-    def __init__(self, link: Link, job: JobShown, project: Project) -> None:
+    def __init__(self, link: NodeLink, job: JobShown, project: Project) -> None:
         self._link = link
         self._job = job
         self._id = shorten(job.id)
@@ -79,8 +79,8 @@ class SweepFetch:
         baseline, self._inherited = load_start(project, self._id)
         self._baseline = replace(baseline, held_sets=self._notes.held_sets)
         self._resume_log = ResumeLog(self._notes.working_folder, self._notes.resume_topic)
-        self._recorder = Recorder(self._resume_log, self._id, project, self._notes.skipped)
-        self.report = Report()
+        self._recorder = SweepRecorder(self._resume_log, self._id, project, self._notes.skipped)
+        self.report = DeliveryReport()
         self.problems: list[Problem] = []
 
     def run(self) -> Text:
@@ -183,7 +183,7 @@ class SweepFetch:
         is_old_success = (
             not noted.plan and self._resume_log.stamp_input(noted.text) == noted.fingerprint
         )
-        run = Run(self._id, seller.peer, is_trusted, baseline, str(noted.number))
+        run = DeliveredRun(self._id, seller.peer, is_trusted, baseline, str(noted.number))
         delivery = Delivery(self._project, run)
         # After a broken fetch, a merged file would count as this run's own, and be replaced.
         delivery.close()

@@ -11,8 +11,8 @@ import msgspec
 
 from econode.exec.describe.options import Options
 from econode.exec.display import shorten
-from econode.exec.folders.history import History
-from econode.exec.sweeps.run_records import RunRecord, SweepStart, stamp
+from econode.exec.folders.history import ProjectHistory
+from econode.exec.sweeps.run_records import SweepRunRecord, SweepStart, stamp
 
 _DETACHED_KEY = b"detached"
 _FETCHED_KEY = b"fetched"
@@ -20,7 +20,7 @@ _UNUSED_STARTS_KEPT = 4
 
 
 @dataclass(frozen=True, eq=False)
-class Item:
+class SweepItem:
     """One input. Its `key` identifies it for `--resume`."""
 
     number: int
@@ -29,13 +29,15 @@ class Item:
     key: bytes
 
 
-def make_items(inputs: Iterable[tuple[str, Mapping[str, str]]]) -> list[Item]:
+def make_items(inputs: Iterable[tuple[str, Mapping[str, str]]]) -> list[SweepItem]:
     """Number the inputs, each given by its text and its columns."""
     items = []
     repeats = Counter[str]()
     for number, (text, columns) in enumerate(inputs, 1):
         repeats[text] += 1
-        items.append(Item(number, text, columns, b"%d %b" % (repeats[text], os.fsencode(text))))
+        items.append(
+            SweepItem(number, text, columns, b"%d %b" % (repeats[text], os.fsencode(text)))
+        )
     return items
 
 
@@ -69,19 +71,21 @@ class ResumeLog:
         self._runs_topic = f"{topic} runs"
         self._starts_topic = f"{topic} starts"
         self._jobs_topic = f"{topic} jobs"
-        self._history = History(os.fsdecode(folder))
+        self._history = ProjectHistory(os.fsdecode(folder))
 
     def close(self) -> None:
         self._history.close()
 
     # --- runs -------------------------------------------------------------------------------------
 
-    def read_runs(self) -> dict[bytes, RunRecord]:
+    def read_runs(self) -> dict[bytes, SweepRunRecord]:
         """By the keys of their inputs."""
         stored = self._history.read(self._runs_topic)
-        return {key: msgspec.msgpack.decode(data, type=RunRecord) for key, data in stored.items()}
+        return {
+            key: msgspec.msgpack.decode(data, type=SweepRunRecord) for key, data in stored.items()
+        }
 
-    def note_run(self, key: bytes, record: RunRecord) -> None:
+    def note_run(self, key: bytes, record: SweepRunRecord) -> None:
         self._history.put(self._runs_topic, {key: msgspec.msgpack.encode(record)})
 
     def forget_runs(self, keys: Collection[bytes]) -> None:
@@ -103,7 +107,7 @@ class ResumeLog:
 
     # --- the records of release 0.6.0 -------------------------------------------------------------
 
-    def list_old_successes(self, items: Iterable[Item]) -> list[Item]:
+    def list_old_successes(self, items: Iterable[SweepItem]) -> list[SweepItem]:
         stamps = self._history.read(self._old_topic)
         return [x for x in items if x.key in stamps and stamps[x.key] == self.stamp_input(x.text)]
 

@@ -13,16 +13,16 @@ from econode.exec.display import Display, shorten
 from econode.exec.folders.inheriting import find_successor
 from econode.exec.folders.local_tree import fingerprint
 from econode.exec.folders.project import Project
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.path_names import PathNames
 from econode.exec.sweeps.notes import OWN_NAMES, load_failures, load_notes
-from econode.exec.sweeps.resume_log import Item, ResumeLog
+from econode.exec.sweeps.resume_log import ResumeLog, SweepItem
 from econode.exec.sweeps.run_records import (
     Audit,
-    Planner,
     Present,
+    RunPathFinder,
     RunPlan,
-    RunRecord,
+    SweepRunRecord,
     SweepStart,
     make_record,
 )
@@ -32,7 +32,7 @@ from econode.text.quantities import format_count
 from econode.text.wording import Text, flag
 
 _SETTINGS_SUFFIXES = (".yaml", ".yml", ".toml", ".cfg", ".ini", ".conf", "config.json")
-Fill = Callable[[Item], tuple[Sequence[str], Mapping[str, str]]]
+Fill = Callable[[SweepItem], tuple[Sequence[str], Mapping[str, str]]]
 """Gives an input's command and variables."""
 
 
@@ -45,10 +45,10 @@ class Skips:
     new, and no code. The skipped inputs' results in `held` are not in place.
     """
 
-    items: set[Item] = field(default_factory=set)
+    items: set[SweepItem] = field(default_factory=set)
     stale: set[bytes] = field(default_factory=set)
     edited: set[bytes] = field(default_factory=set)
-    doubtful: set[Item] = field(default_factory=set)
+    doubtful: set[SweepItem] = field(default_factory=set)
     added: set[bytes] = field(default_factory=set)
     edited_starts: dict[str, SweepStart] = field(default_factory=dict)
     """By job, the record of its start for the case that the user keeps its results."""
@@ -81,7 +81,7 @@ class Skips:
 def find_skips(
     log: ResumeLog,
     options: Options,
-    items: Sequence[Item],
+    items: Sequence[SweepItem],
     fill: Fill,
     open_project: Callable[[bytes], Project],
     declined: Set[str],
@@ -91,7 +91,7 @@ def find_skips(
     starts = {
         job: start for job in {x.job for x in records.values()} if (start := log.read_start(job))
     }
-    by_job = defaultdict[str, list[Item]](list)
+    by_job = defaultdict[str, list[SweepItem]](list)
     for item in items:
         if (record := records.get(item.key)) and record.has_succeeded and record.job in starts:
             by_job[record.job].append(item)
@@ -105,7 +105,7 @@ def find_skips(
     for job, succeeded in by_job.items():
         start = starts[job]
         present = presents(start.scope)
-        planner = Planner(options.argv, start.scope)
+        planner = RunPathFinder(options.argv, start.scope)
         written = {path for other in starts.keys() - {job} for path in starts[other].written}
         audit = Audit(present, start, records.values(), written)
         is_sufficient = start.is_checked or not options.is_checked
@@ -176,7 +176,7 @@ def name_source(options: Options) -> bytes:
     return os.path.normpath(os.fsencode(each)) if isinstance(each, str) and each != "-" else b""
 
 
-class Recorder:
+class SweepRecorder:
     """Records the runs of one job as they are delivered. Thread-safe; methods raise Problem.
 
     `skipped` are the keys of the inputs that the job has left out.
@@ -192,7 +192,7 @@ class Recorder:
         earlier = (records[key] for key in skipped if key in records)
         self._earlier = {x.path: fingerprint(x) for record in earlier for x in record.results}
 
-    def note(self, key: bytes, plan: RunPlan, report: Report, failure: str) -> str:
+    def note(self, key: bytes, plan: RunPlan, report: DeliveryReport, failure: str) -> str:
         """Returns why the run has failed; empty if it has not."""
         for entry in () if failure else report.applied:
             is_same = self._earlier.get(entry.path) in (None, fingerprint(entry))
@@ -219,7 +219,7 @@ class Earlier:
         return shorten(self.id)
 
     def list_left_out(
-        self, items: Iterable[Item], records: Mapping[bytes, RunRecord]
+        self, items: Iterable[SweepItem], records: Mapping[bytes, SweepRunRecord]
     ) -> list[bytes]:
         """The keys of its failed inputs that the new sweep does not make up for.
 
@@ -236,7 +236,7 @@ class Earlier:
 def list_earlier(
     log: ResumeLog,
     source: bytes,
-    items: Iterable[Item],
+    items: Iterable[SweepItem],
     open_project: Callable[[str], Project | None],
 ) -> list[Earlier]:
     """`open_project` gives a job's project, or None if nothing of the job can be fetched."""

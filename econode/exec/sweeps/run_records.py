@@ -19,10 +19,10 @@ from econode.exec.folders.local_tree import LocalTree, fingerprint
 from econode.exec.folders.project import Project
 from econode.exec.folders.receiving import appending
 from econode.exec.folders.receiving.held import HeldResults
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.folders.scope import ExtraKind, Scope, is_within
 from econode.exec.folders.sending.scanning import scan_project
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 from econode.project.file_kinds import has_source_suffix
 
 _SEPARATORS = re.compile(r"""[\s=,;:<>|&()`]+""")
@@ -48,12 +48,12 @@ class RunPlan(msgspec.Struct, frozen=True, array_like=True):
     stamps: dict[bytes, bytes]
 
 
-class RunRecord(msgspec.Struct, frozen=True, array_like=True):
+class SweepRunRecord(msgspec.Struct, frozen=True, array_like=True):
     """`appended` has the digests of the lines that the run has added to some of its `results`."""
 
     job: str
     plan: RunPlan
-    results: list[Entry]
+    results: list[ManifestEntry]
     has_succeeded: bool
     appended: dict[bytes, list[bytes]] = {}
 
@@ -75,8 +75,8 @@ class SweepStart(msgspec.Struct, frozen=True):
     """The edited files, as they were when the user chose to keep this job's results."""
 
 
-def list_versions(entries: Iterable[Entry]) -> Listing:
-    return {x.path: _shorten(x) for x in entries if x.kind in (Kind.FILE, Kind.LINK)}
+def list_versions(entries: Iterable[ManifestEntry]) -> Listing:
+    return {x.path: _shorten(x) for x in entries if x.kind in (EntryKind.FILE, EntryKind.LINK)}
 
 
 def list_baseline(baseline: Baseline) -> Listing:
@@ -87,9 +87,11 @@ def list_changed(before: Listing, after: Listing) -> set[bytes]:
     return {path for path, _ in before.items() ^ after.items()}
 
 
-def _shorten(entry: Entry | None) -> bytes:
+def _shorten(entry: ManifestEntry | None) -> bytes:
     return (
-        b"" if entry is None or entry.kind is Kind.FOLDER else fingerprint(entry)[:_VERSION_BYTES]
+        b""
+        if entry is None or entry.kind is EntryKind.FOLDER
+        else fingerprint(entry)[:_VERSION_BYTES]
     )
 
 
@@ -109,7 +111,7 @@ def stamp(location: bytes, prefix: bytes = b"") -> bytes:
     return digest.digest()
 
 
-class Planner:
+class RunPathFinder:
     """Finds the paths that the runs of one command name. `argv` has the placeholders."""
 
     def __init__(self, argv: Sequence[str], scope: Scope) -> None:
@@ -190,11 +192,11 @@ def _read_head(location: bytes) -> bytes:
 
 
 def make_record(
-    job: str, plan: RunPlan, report: Report, root: bytes, has_succeeded: bool
-) -> RunRecord:
+    job: str, plan: RunPlan, report: DeliveryReport, root: bytes, has_succeeded: bool
+) -> SweepRunRecord:
     """The record of a run whose delivery has this `report`."""
     entries = (*report.applied, *report.rewritten, *(held.entry for held in report.held))
-    results = [entry for entry in entries if entry.kind is not Kind.FOLDER]
+    results = [entry for entry in entries if entry.kind is not EntryKind.FOLDER]
     written = {os.path.join(root, entry.path) for entry in results}
     stamps = {
         path: value
@@ -202,7 +204,7 @@ def make_record(
         if not any(is_within(result, path) for result in written)
     }
     plan = RunPlan(plan.command, plan.names, stamps)
-    return RunRecord(job, plan, results, has_succeeded, report.appended)
+    return SweepRunRecord(job, plan, results, has_succeeded, report.appended)
 
 
 class Audit:
@@ -215,7 +217,7 @@ class Audit:
         self,
         present: "Present",
         start: SweepStart,
-        records: Collection[RunRecord],
+        records: Collection[SweepRunRecord],
         written: set[bytes],
     ) -> None:
         self._present = present
@@ -243,14 +245,14 @@ class Audit:
     def list_changed_in(self, names: Iterable[bytes]) -> set[bytes]:
         return set[bytes]().union(*(self._changed_below.get(name, ()) for name in names))
 
-    def list_causes(self, record: RunRecord) -> set[bytes]:
+    def list_causes(self, record: SweepRunRecord) -> set[bytes]:
         """The named files and the results of a run that are no longer as it found or left them."""
         causes = self.list_changed_in(record.plan.names) | self._changed_data
         causes |= {path for path, value in record.plan.stamps.items() if stamp(path) != value}
         causes |= set() if record.results else self._of_any_run
         return causes | {x.path for x in record.results if not self._is_kept(x, record)}
 
-    def _is_kept(self, result: Entry, record: RunRecord) -> bool:
+    def _is_kept(self, result: ManifestEntry, record: SweepRunRecord) -> bool:
         present, path = self._present, result.path
         if present.read_version(path) == _shorten(result) or present.is_held(
             path, _shorten(result)
@@ -290,7 +292,7 @@ class Present:
     def is_held(self, path: bytes, version: bytes) -> bool:
         return (path, version) in self.held
 
-    def list_held(self, record: RunRecord) -> list[bytes]:
+    def list_held(self, record: SweepRunRecord) -> list[bytes]:
         return [x.path for x in record.results if self.is_held(x.path, _shorten(x))]
 
     def find_lines(self, path: bytes, wanted: set[bytes]) -> set[bytes]:
@@ -301,7 +303,7 @@ class Present:
                 self._lines[path] = wanted.intersection(map(appending.digest_line, file))
         return self._lines[path]
 
-    def extends(self, result: Entry) -> bool:
+    def extends(self, result: ManifestEntry) -> bool:
         """Whether lines were added to a result since."""
         with suppress(OSError):
             return appending.extends(self._tree.locate(result.path), result)

@@ -11,15 +11,15 @@ from msgspec.structs import asdict
 from econode.exec.checks.checked_command import refuse_held_results, refuse_unchecked
 from econode.exec.checks.conclusion import Checks, describe, open_scratch
 from econode.exec.checks.recruiter import Recruiter
-from econode.exec.checks.vote import Finding, Verdict
-from econode.exec.checks.witnesses import Runner, Task, collect_result, make_output
+from econode.exec.checks.vote import VoteFinding, WitnessVerdict
+from econode.exec.checks.witnesses import WitnessRunner, WitnessTask, collect_result, make_output
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.formats.messages import Outcome
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.run.remote_command import RemoteCommand
 from econode.exec.sweeps.coordinator import LocalWorker, Output, SweepCoordinator
-from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.resume_log import SweepItem
 from econode.exec.sweeps.sweep import PackedSweep
 from econode.functions.scheduling.records import Records
 from econode.text.quantities import format_count
@@ -28,7 +28,7 @@ from econode.text.wording import Message
 _NO_REPORT: dict[str, object] = {"passed": {}, "doubted": [], "outvoted": []}
 
 
-class Sampler:
+class SweepSampler:
     """Thread-safe; methods raise Problem or OSError.
 
     A result is drawn only once its run has ended, so its seller cannot know beforehand.
@@ -73,11 +73,11 @@ class Sampler:
             is_unproven = peer in self._disputed or peer not in self._confirmed
             return is_unproven or bool(self._records.draw_sample(peer, [None], 0, 1))
 
-    def _make_task(self, item: Item, unsent: Collection[bytes], folder: Path) -> Task:
+    def _make_task(self, item: SweepItem, unsent: Collection[bytes], folder: Path) -> WitnessTask:
         packed = self._packed
         argv, variables = packed.sweep.fill_command(item)
         common = packed.division.common
-        return Task(
+        return WitnessTask(
             packed.packed_job,
             argv,
             variables,
@@ -91,13 +91,13 @@ class Sampler:
 
     def check(
         self,
-        item: Item,
+        item: SweepItem,
         payload: SellerPayload,
         unsent: Collection[bytes],
         command: RemoteCommand,
         outcome: Outcome,
         output: Output,
-    ) -> tuple[Report, Outcome]:
+    ) -> tuple[DeliveryReport, Outcome]:
         """Check a run, and deliver the confirmed result. Its output replaces that in `output`."""
         with open_scratch() as folder:
             task = self._make_task(item, unsent, folder)
@@ -110,10 +110,10 @@ class Sampler:
                 file.seek(0)
                 file.truncate()
             result = collect_result(command, outcome, saved)
-            runner = Runner(self._sweep.link, outcome.run_ms / 1_000)
+            runner = WitnessRunner(self._sweep.link, outcome.run_ms / 1_000)
             with self._checks.decide(task, runner, {first: result}) as verdict:
                 self._note(verdict, payload.candidate.peer)
-                if verdict.finding not in (Finding.AGREE, Finding.AGREE_IN_PART):
+                if verdict.finding not in (VoteFinding.AGREE, VoteFinding.AGREE_IN_PART):
                     self._sweep.link.display.print_status(f"{item.text}: {describe(verdict)}")
                 with self._coordinator.stop_if_undelivered(item):
                     report = self._checks.deliver(task, verdict, str(item.number))
@@ -126,7 +126,7 @@ class Sampler:
                         shutil.copyfileobj(file, output[stream])
                 return report, verdict.results[verdict.winner].outcome
 
-    def _note(self, verdict: Verdict, peer: str) -> None:
+    def _note(self, verdict: WitnessVerdict, peer: str) -> None:
         with self._lock:
             self._disputed.update(witness.peer for witness in verdict.doubted)
             if verdict.winner is not None and peer not in self._disputed:

@@ -12,12 +12,12 @@ import msgspec
 
 from econode.exec import transfer
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run
-from econode.exec.formats.manifest import Entry, count_bytes
+from econode.exec.folders.receiving.judging import DeliveredRun
+from econode.exec.formats.manifest import ManifestEntry, count_bytes
 from econode.exec.formats.messages import Done, Outcome, PhaseKind, Progress
-from econode.exec.formats.queue_messages import Add, Member
+from econode.exec.formats.queue_messages import Add, ArrayMember
 from econode.exec.formats.sweep_rules import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE
-from econode.exec.link import Seller
+from econode.exec.link import SellerLink
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.run.remote_command import RemoteCommand
 from econode.exec.run.upload import Uploader
@@ -29,13 +29,13 @@ from econode.exec.sweeps.coordinator import (
     name_cause,
 )
 from econode.exec.sweeps.notes import TRANSFERS_AT_ONCE
-from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.resume_log import SweepItem
 from econode.exec.sweeps.sweep import PackedSweep, await_array
 from econode.problem import Problem
 from econode.schemas.sweeps import SweepRun
 
 if TYPE_CHECKING:
-    from econode.exec.sweeps.sampler import Sampler
+    from econode.exec.sweeps.sampler import SweepSampler
 
 _BATCH_BYTES = 4 << 20
 _BATCH_INPUTS = 16
@@ -46,7 +46,7 @@ _BATCH_INPUTS = 16
 class SentFiles:
     """What a seller has of the project: the `common` entries, and the recipes of two manifests."""
 
-    common: Collection[Entry]
+    common: Collection[ManifestEntry]
     manifest: bytes
     included: bytes
     unsent: set[bytes]
@@ -60,7 +60,7 @@ class Crew:
     uploader: Uploader
     coordinator: SweepCoordinator
     home: LocalWorker
-    sampler: "Sampler | None"
+    sampler: "SweepSampler | None"
 
 
 class SellerWorker(SweepWorker):
@@ -89,7 +89,7 @@ class SellerWorker(SweepWorker):
         self._unsent = queue.SimpleQueue[SweepRun]()
         self._coordinator.spawn(self._keep_sending)
 
-    def _make_seller(self) -> Seller:
+    def _make_seller(self) -> SellerLink:
         """For one input's requests, which give up once the seller is long gone and another idle."""
         began_s = time.monotonic()
 
@@ -105,10 +105,10 @@ class SellerWorker(SweepWorker):
 
         return replace(self._seller, on_unreachable=give_up)
 
-    def _list_own(self, item: Item) -> Collection[Entry]:
+    def _list_own(self, item: SweepItem) -> Collection[ManifestEntry]:
         return self._packed.get_own(item).values()
 
-    def _send_again_if_suspect(self, seller: Seller) -> None:
+    def _send_again_if_suspect(self, seller: SellerLink) -> None:
         if self.duties.is_suspect:  # it may have lost the files
             self._crew.uploader.upload_surroundings(self._payload, seller)
             transfer.upload(seller, self._files.common, self._crew.home.open_chunks, None)
@@ -117,7 +117,7 @@ class SellerWorker(SweepWorker):
         if progress.phase_kind == PhaseKind.FILE:
             self._seller.link.display.show_phase(self.name, progress)
 
-    def _fetch(self, item: Item, sweep_run: SweepRun, output: Output) -> Outcome:
+    def _fetch(self, item: SweepItem, sweep_run: SweepRun, output: Output) -> Outcome:
         """Follow a run to its end, and deliver its files if it has an exit code."""
         command = RemoteCommand(self._make_seller(), sweep_run.id, will_fetch=True)
         outcome = command.follow(lambda stream, data: output[stream].write(data), self._show_wait)
@@ -137,7 +137,7 @@ class SellerWorker(SweepWorker):
         baseline = self._packed.make_baseline(item, self._files.unsent)
         with self._transfers, self._coordinator.stop_if_undelivered(item):
             seller = command.seller
-            run = Run(
+            run = DeliveredRun(
                 self._sweep.link.short_id,
                 seller.peer,
                 seller.is_trusted(),
@@ -180,7 +180,7 @@ class SellerWorker(SweepWorker):
         transfer.upload(seller, own, self._crew.home.open_chunks, None)
         _, recipes = transfer.upload_manifests(seller, map(self._list_own, items))
         members = tuple(
-            Member(run.id, *self._sweep.encode_command(item), recipe)
+            ArrayMember(run.id, *self._sweep.encode_command(item), recipe)
             for run, item, recipe in zip(batch, items, recipes, strict=True)
         )
         if not seller.ask(Add(self._array.run, members, is_last=False), Done).is_taken:

@@ -14,29 +14,29 @@ from econode.exec.chains.chain import pass_followers
 from econode.exec.chains.predecessor import fetch_earlier, resolve_after
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.describe.options import Options
-from econode.exec.describe.variables import Variables, read_terms
+from econode.exec.describe.variables import CommandVariables, read_terms
 from econode.exec.folders.baseline import NO_RUNS, Baseline
 from econode.exec.folders.history import EMPTY_TOPIC
 from econode.exec.folders.inheriting import list_followers
 from econode.exec.folders.project import Project
 from econode.exec.folders.scope import is_within
-from econode.exec.folders.sending.consent import Consent
-from econode.exec.formats.manifest import Entry
+from econode.exec.folders.sending.consent import FolderConsent
+from econode.exec.formats.manifest import ManifestEntry
 from econode.exec.formats.messages import Done
 from econode.exec.formats.queue_messages import Add
 from econode.exec.inputs.confinement import read_checked
 from econode.exec.inputs.inherited import describe_source, encode_command, may_inherit
 from econode.exec.inputs.placeholders import fill_placeholders
-from econode.exec.inputs.sources import Input
+from econode.exec.inputs.sources import EachInput
 from econode.exec.job import JobStatus
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.candidates import Candidate
 from econode.exec.preparation import JobPreparer
 from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS, RemoteCommand
 from econode.exec.sweeps.division import Division, find_path
-from econode.exec.sweeps.resume_log import Item, ResumeLog, make_items, name_topic
+from econode.exec.sweeps.resume_log import ResumeLog, SweepItem, make_items, name_topic
 from econode.exec.sweeps.resumption import (
     Earlier,
     find_skips,
@@ -44,7 +44,7 @@ from econode.exec.sweeps.resumption import (
     name_source,
     settle_edits,
 )
-from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
+from econode.exec.sweeps.run_records import RunPathFinder, RunPlan, SweepStart
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.schemas.starts import InputSource
@@ -71,11 +71,11 @@ class Sweep:
     def __init__(
         self,
         options: Options,
-        link: Link,
-        consent: Consent,
+        link: NodeLink,
+        consent: FolderConsent,
         status: JobStatus,
         open_project: Callable[[bytes], Project],
-        given: Sequence[Input] | None,
+        given: Sequence[EachInput] | None,
         entry_point: Sequence[str] = (),
     ) -> None:
         self.options = options
@@ -88,7 +88,7 @@ class Sweep:
         self.chain = resolve_after(options, link, status, open_project)
         self.items = self._read_items(given)
         texts = (item.text for item in self.items)
-        self.variables = Variables(read_terms(options, consent), options.argv, texts)
+        self.variables = CommandVariables(read_terms(options, consent), options.argv, texts)
         # A run with another value of a variable is another command, which `--resume` repeats.
         valued = replace(options, variables={**self.variables.named, **options.variables})
         self.resume_topic = name_topic(valued, consent.token)
@@ -116,7 +116,7 @@ class Sweep:
             return None
         return describe_source(self.options, scope, self.entry_point)
 
-    def _read_items(self, given: Sequence[Input] | None) -> list[Item]:
+    def _read_items(self, given: Sequence[EachInput] | None) -> list[SweepItem]:
         try:
             return make_items(
                 read_checked(self.options, self.consent, self.link.display)
@@ -128,7 +128,7 @@ class Sweep:
                 return []
             raise
 
-    def _list_pending(self) -> list[Item]:
+    def _list_pending(self) -> list[SweepItem]:
         if not self.options.resumes:
             return self.items
         if self.chain is not None and (self.source is not None or self.chain.has_unfetched()):
@@ -233,11 +233,11 @@ class Sweep:
 
     # --- the stages -------------------------------------------------------------------------------
 
-    def fill_command(self, item: Item) -> tuple[list[str], dict[str, str]]:
+    def fill_command(self, item: SweepItem) -> tuple[list[str], dict[str, str]]:
         argv = self.options.argv
         return fill_placeholders(argv, item.text, item.number, item.columns, self.entry_point)
 
-    def encode_command(self, item: Item) -> tuple[tuple[bytes, ...], dict[bytes, bytes]]:
+    def encode_command(self, item: SweepItem) -> tuple[tuple[bytes, ...], dict[bytes, bytes]]:
         return encode_command(*self.fill_command(item), self.options.variables)
 
     def count_slots(self, bid: CommandBid, cores: int) -> int:
@@ -283,9 +283,9 @@ class PackedSweep:
         self.home_only = {x for x in sweep.pending if not self._paths[x] and self._stays_here(x)}
         own_paths = set(self._paths.values())
         self.division = Division(shipment, own_paths, options.argv, options.shares_inputs)
-        self._planner = Planner(options.argv, shipment.scope)
+        self._planner = RunPathFinder(options.argv, shipment.scope)
 
-    def plan_run(self, item: Item) -> RunPlan:
+    def plan_run(self, item: SweepItem) -> RunPlan:
         return self._planner.plan(*self.sweep.fill_command(item), self.shipment.entries)
 
     def list_code(self, paths: Collection[bytes]) -> set[bytes]:
@@ -303,19 +303,19 @@ class PackedSweep:
         unsent = frozenset(self.sweep.variables.named.keys() - self.packed_job.variables.keys())
         return SweepStart(scope, {}, self._planner.list_data(), is_checked, [], unsent)
 
-    def _stays_here(self, item: Item) -> bool:
+    def _stays_here(self, item: SweepItem) -> bool:
         is_included = os.path.abspath(os.fsencode(item.text)) in self.shipment.scan.included
         return os.path.lexists(item.text) and not is_included
 
-    def get_own(self, item: Item) -> Mapping[bytes, Entry]:
+    def get_own(self, item: SweepItem) -> Mapping[bytes, ManifestEntry]:
         """The entries that only the run of this input gets."""
         return self.division.get_own(self._paths[item])
 
-    def get_entries(self, item: Item) -> Mapping[bytes, Entry]:
+    def get_entries(self, item: SweepItem) -> Mapping[bytes, ManifestEntry]:
         """All that the run of this input sees."""
         return self.division.get_entries(self._paths[item])
 
-    def make_baseline(self, item: Item, unsent: Collection[bytes] = ()) -> Baseline:
+    def make_baseline(self, item: SweepItem, unsent: Collection[bytes] = ()) -> Baseline:
         whole = self.shipment.baseline
         if not (self.division.hides_inputs or unsent):
             return whole

@@ -11,13 +11,13 @@ import msgspec
 from econode.exec.folders.chunking import READ_FLAGS, Stamp, make_stamp
 from econode.exec.folders.project import is_settled
 from econode.exec.folders.sending.scanning import MakeMeter
-from econode.exec.formats.manifest import Entry, Kind, make_key
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, make_key
 from econode.exec.formats.system_messages import BLOCK_BYTES
-from econode.exec.system.packages import Packages
-from econode.exec.system.parts import Part, PartKind
+from econode.exec.system.packages import SystemPackages
+from econode.exec.system.parts import PartKind, SystemFolder
 from econode.exec.system.screening import Screen, find_source, is_sent_anyway
 from econode.exec.system.settings import may_be_private
-from econode.exec.system.walking import Walk
+from econode.exec.system.walking import SystemWalk
 from econode.machine.machine_size import count_cores
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets
@@ -46,7 +46,7 @@ def forget_file(index: Path, path: bytes) -> bytes:
 class FileIndex:
     """Methods raise Problem or OSError."""
 
-    def __init__(self, part: Part, packages: Packages, stored: Path) -> None:
+    def __init__(self, part: SystemFolder, packages: SystemPackages, stored: Path) -> None:
         self._part = part
         self._packages = packages
         self._screen = Screen(packages, Secrets(os.environ), part.kind is PartKind.PACKAGES)
@@ -57,7 +57,9 @@ class FileIndex:
         kept = {path: x for path, x in self._known.items() if path not in self._unsettled}
         return msgspec.msgpack.encode(kept)
 
-    def list_files(self, walk: Walk, make_meter: MakeMeter) -> tuple[list[Entry], list[bytes]]:
+    def list_files(
+        self, walk: SystemWalk, make_meter: MakeMeter
+    ) -> tuple[list[ManifestEntry], list[bytes]]:
         """The entries of the files that may go, and the paths of the supposed secrets."""
         self._known = {
             path: known
@@ -76,11 +78,13 @@ class FileIndex:
                 continue
             modified_ns = max(0, status.st_mtime_ns)
             entries.append(
-                Entry(path, Kind.FILE, known.recipe, status.st_mode & 0o777, modified_ns)
+                ManifestEntry(
+                    path, EntryKind.FILE, known.recipe, status.st_mode & 0o777, modified_ns
+                )
             )
         return entries, sorted(withheld)
 
-    def _read_all(self, walk: Walk, paths: list[bytes], make_meter: MakeMeter) -> None:
+    def _read_all(self, walk: SystemWalk, paths: list[bytes], make_meter: MakeMeter) -> None:
         if not paths:
             return
         on_read = make_meter(sum(walk.files[x].st_size for x in paths))

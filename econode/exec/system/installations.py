@@ -14,8 +14,8 @@ from econode.exec.formats.container_paths import (
     find_part_obstacle,
     is_system_path,
 )
-from econode.exec.system.own_packages import Library
-from econode.exec.system.parts import LOCAL, Part, PartKind
+from econode.exec.system.own_packages import ToolLibrary
+from econode.exec.system.parts import LOCAL, PartKind, SystemFolder
 from econode.project.filtering import is_environment
 
 _PATH_VARIABLES = (
@@ -61,13 +61,13 @@ class Installations:
     """The installations that a command with these `variables` finds. `project` is never one."""
 
     def __init__(
-        self, variables: Mapping[str, str], project: bytes, libraries: Sequence[Library] = ()
+        self, variables: Mapping[str, str], project: bytes, libraries: Sequence[ToolLibrary] = ()
     ) -> None:
         self.libraries = libraries
         self._variables = dict(variables)
         self._project = project
         self._home = os.path.realpath(os.path.expanduser(b"~"))
-        self._found: dict[bytes, Part] = {}
+        self._found: dict[bytes, SystemFolder] = {}
         if any(files for _, _, files in os.walk(LOCAL)):
             self._add(LOCAL, PartKind.INSTALLATION)
         for folder in dict.fromkeys(_list_paths(variables.get("PATH", ""))):
@@ -79,7 +79,7 @@ class Installations:
             for own in library.own:
                 self._add(os.fsencode(own), kind, tuple(map(os.fsencode, library.list_going(own))))
 
-    def list_parts(self) -> list[Part]:
+    def list_parts(self) -> list[SystemFolder]:
         """The outermost ones. A shared folder of programs gets mount points for those within it."""
         found = self._found
         whole = [top for top in found if found[top].kind is PartKind.INSTALLATION]
@@ -187,14 +187,14 @@ class Installations:
             return
         if kind.is_of_tool and real in self._shared_folders and not only:
             return
-        known = self._found.get(real, Part(real, kind))
+        known = self._found.get(real, SystemFolder(real, kind))
         if kind is not PartKind.PROGRAMS:
             known = known._replace(kind=kind, only=only)
         if folder not in known.targets and _can_mount(folder) and folder != LOCAL:
             known = known._replace(aliases=(*known.aliases, folder))
         self._found[real] = known
 
-    def list_variables(self, parts: Sequence[Part]) -> dict[str, str]:
+    def list_variables(self, parts: Sequence[SystemFolder]) -> dict[str, str]:
         """The locale, and PATH and the like with only those folders that a container will have."""
         targets = [target for part in parts for target in part.targets]
         variables = {}
@@ -211,18 +211,18 @@ class Installations:
             x: y for x, y in self._variables.items() if _LOCALE.fullmatch(f"{x}={y}")
         }
 
-    def list_going_libraries(self, parts: Sequence[Part]) -> list[Library]:
+    def list_going_libraries(self, parts: Sequence[SystemFolder]) -> list[ToolLibrary]:
         """Those of which a container with these parts has an own folder."""
         targets = [target for part in parts for target in part.targets]
         return [x for x in self.libraries if any(_locate(os.fsencode(y), targets) for y in x.own)]
 
-    def list_targets(self, part: Part) -> list[bytes]:
+    def list_targets(self, part: SystemFolder) -> list[bytes]:
         """All paths of a part in a container, whose home directory has another path than here."""
         homes = dict.fromkeys((self._home, os.path.expanduser(b"~").rstrip(b"/")))
         below = (x[len(y) :] for x in part.targets for y in homes if x.startswith(y + b"/"))
         return [*part.targets, *dict.fromkeys(HOME.encode() + path for path in below)]
 
-    def list_shadowed(self, staying: bytes, parts: Sequence[Part]) -> list[bytes]:
+    def list_shadowed(self, staying: bytes, parts: Sequence[SystemFolder]) -> list[bytes]:
         """The programs at or below a path that the PATH finds, while a container finds others."""
         folders = _list_paths(self._variables.get("PATH", ""))
         names = {os.path.basename(staying)} if os.path.dirname(staying) in folders else set()
@@ -273,7 +273,7 @@ def _list_loaders_folders() -> Iterator[bytes]:
             yield from (os.path.normpath(line) for line in lines if line.startswith(b"/"))
 
 
-def is_covered(path: bytes, parts: Iterable[Part]) -> bool:
+def is_covered(path: bytes, parts: Iterable[SystemFolder]) -> bool:
     """Whether a container with the base system and these installations has a program."""
     targets = [target for part in parts for target in part.targets]
     return bool(_locate(os.path.dirname(path), targets) and _has(os.path.realpath(path), targets))

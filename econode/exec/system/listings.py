@@ -25,14 +25,14 @@ from econode.exec.formats.container_paths import STAYED
 from econode.exec.formats.manifest import (
     ENTRIES_MAX,
     MANIFEST_BYTES_MAX,
-    Entry,
-    Kind,
+    EntryKind,
+    ManifestEntry,
     encode_manifest,
 )
 from econode.exec.formats.system_messages import STAYED_MAX, SYSTEM_FILE_BYTES_MAX
 from econode.exec.system import stamps
 from econode.exec.system.barriers import find_closed_folder
-from econode.exec.system.parts import Part
+from econode.exec.system.parts import SystemFolder
 from econode.machine.cache_folder import find_cache
 from econode.machine.machine_size import count_cores
 from econode.machine.syncing import TEMPORARY_SUFFIX, write_atomic
@@ -41,8 +41,8 @@ from econode.project.ignoring import IGNORE_FILE
 from econode.text.wording import flag
 
 if TYPE_CHECKING:
-    from econode.exec.system.packages import Packages
-    from econode.exec.system.walking import Walk
+    from econode.exec.system.packages import SystemPackages
+    from econode.exec.system.walking import SystemWalk
 
 _FORMAT = 1
 _FILES_PER_PROCESS = 10_000
@@ -50,7 +50,7 @@ _PROCESSES_MAX = 4
 _KEPT_SECONDS = 7 * 86_400
 
 
-class Summary(msgspec.Struct, frozen=True):
+class PartSummary(msgspec.Struct, frozen=True):
     """The number and size of the files in one part of the system, such as /usr.
 
     `withheld`, `private` and `ignored` are the relative paths of files that are not sent. `own` are
@@ -80,23 +80,23 @@ def _identify_rules() -> str:
     return hashlib.sha256(b"".join(map(Path.read_bytes, paths))).hexdigest()
 
 
-def _make_placeholders(settings: Iterable[bytes]) -> Iterator[Entry]:
+def _make_placeholders(settings: Iterable[bytes]) -> Iterator[ManifestEntry]:
     for number, path in enumerate(settings):
-        yield Entry(path, Kind.LINK, f"{STAYED}/{number}".encode())
+        yield ManifestEntry(path, EntryKind.LINK, f"{STAYED}/{number}".encode())
 
 
 class PartCache:
     """One part's listing. Methods raise Problem or OSError."""
 
-    def __init__(self, part: Part) -> None:
+    def __init__(self, part: SystemFolder) -> None:
         self.part = part
         closed = find_closed_folder(part.top)  # a plan has no stamps of the folders above
         key = ascii((_FORMAT, _identify_rules(), part._replace(aliases=()), closed))
         self._folder = find_cache() / "system" / hashlib.sha256(key.encode()).hexdigest()[:24]
         self._index = self._folder / "index"
-        self._check: tuple[Summary, list[subprocess.Popen[bytes]]] | None = None
+        self._check: tuple[PartSummary, list[subprocess.Popen[bytes]]] | None = None
 
-    def locate(self, summary: Summary) -> Path:
+    def locate(self, summary: PartSummary) -> Path:
         """The file of a listing. It stays for a week after its last use."""
         return self._folder / f"{hashlib.sha256(summary.recipe).hexdigest()[:24]}.listing"
 
@@ -117,7 +117,7 @@ class PartCache:
             process.wait()
         self._check = None
 
-    def find_current(self) -> Summary | None:
+    def find_current(self) -> PartSummary | None:
         """The stored summary, if no file has changed since."""
         if self._check is None:
             self.begin_check()
@@ -129,15 +129,17 @@ class PartCache:
         stored = self._read_summary()
         return stored if stored and stamps.is_unchanged(str(self._folder / stored.plan)) else None
 
-    def _read_summary(self) -> Summary | None:
+    def _read_summary(self) -> PartSummary | None:
         with suppress(FileNotFoundError, msgspec.DecodeError):
-            summary = msgspec.msgpack.decode((self._folder / "summary").read_bytes(), type=Summary)
+            summary = msgspec.msgpack.decode(
+                (self._folder / "summary").read_bytes(), type=PartSummary
+            )
             for path in (self.locate(summary), self._folder):
                 os.utime(path)
             return summary
         return None
 
-    def measure(self, packages: "Packages") -> Summary:
+    def measure(self, packages: "SystemPackages") -> PartSummary:
         """The part's size, without reading its files."""
         from econode.exec.system.walking import walk_part  # slow to import
 
@@ -145,9 +147,9 @@ class PartCache:
             return summary
         walk = walk_part(self.part, packages)
         size = sum(x.st_size for x in walk.files.values())
-        return Summary(len(walk.files), size, sorted(walk.own))
+        return PartSummary(len(walk.files), size, sorted(walk.own))
 
-    def renew(self, packages: "Packages", make_meter: MakeMeter) -> Summary:
+    def renew(self, packages: "SystemPackages", make_meter: MakeMeter) -> PartSummary:
         """List the part. Only new and changed files are read."""
         from econode.exec.system.hashing import FileIndex  # slow to import
         from econode.exec.system.walking import walk_part
@@ -165,7 +167,7 @@ class PartCache:
             recipe, _ = cut_bytes(listing)
             plan = f"{os.urandom(8).hex()}.plan"
             withheld += walk.secret
-            summary = Summary(
+            summary = PartSummary(
                 len(files),
                 size,
                 sorted(walk.own),
@@ -186,7 +188,7 @@ class PartCache:
             self._remove_old()
         return summary
 
-    def _list_stayed(self, walk: "Walk", withheld: list[bytes]) -> list[bytes]:
+    def _list_stayed(self, walk: "SystemWalk", withheld: list[bytes]) -> list[bytes]:
         stayed = walk.own - walk.files.keys() - walk.entries.keys()
         stayed |= walk.own.intersection(withheld)
         if len(stayed) > STAYED_MAX:

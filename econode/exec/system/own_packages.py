@@ -46,7 +46,7 @@ class Tool(NamedTuple):
     """The files that a run gets in place of the user's settings, by paths that begin with ~."""
 
 
-class Library(NamedTuple):
+class ToolLibrary(NamedTuple):
     """A tool's `folders`, in its order. Of those, the user has filled the `own` ones."""
 
     tool: Tool
@@ -215,7 +215,7 @@ def find_libraries(
     working_folder: str,
     variables: Variables,
     warn: Callable[[str], None],
-) -> list[Library]:
+) -> list[ToolLibrary]:
     """Those of the tools that a project uses. `variables` must not come from the project."""
     search_path = (x for x in variables.get("PATH", "").split(":") if x.startswith("/"))
     outside = (x for x in search_path if not is_within(os.path.realpath(x), root))
@@ -237,7 +237,7 @@ def find_libraries(
             warn(f"your own packages for {tool.name} are unknown, and stay here: {error.strerror}")
             continue
         if own:
-            libraries.append(Library(tool, folders, own, is_named))
+            libraries.append(ToolLibrary(tool, folders, own, is_named))
     return libraries
 
 

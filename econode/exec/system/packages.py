@@ -33,7 +33,7 @@ _NEVER_UNCHANGED = b"0" * 64
 """Stands for the digest of a file that pip has installed from the owner's own folder."""
 
 
-class Packages:
+class SystemPackages:
     """The packages of the system below `root`. Without a known database, no file is owned."""
 
     def __init__(self, root: str = "/") -> None:

@@ -54,7 +54,7 @@ class PartKind(StrEnum):
         return self in (PartKind.PACKAGES, PartKind.OWN_CODE)
 
 
-class Part(NamedTuple):
+class SystemFolder(NamedTuple):
     """`top` is a real path. A container sees the part there, and at its `aliases`.
 
     `mount_points` are relative paths that the listing must have; folders end with a slash. If there
@@ -82,17 +82,19 @@ class Part(NamedTuple):
         return (self.top, *self.aliases)
 
 
-def make_settings_part() -> Part:
-    return Part(b"/etc", PartKind.SETTINGS, mount_points=tuple(map(str.encode, REPLACED_ETC_FILES)))
+def make_settings_part() -> SystemFolder:
+    return SystemFolder(
+        b"/etc", PartKind.SETTINGS, mount_points=tuple(map(str.encode, REPLACED_ETC_FILES))
+    )
 
 
-def list_base_parts(settings: Part | None = None) -> list[Part]:
+def list_base_parts(settings: SystemFolder | None = None) -> list[SystemFolder]:
     """The parts that always go with a system, with this variant of /etc."""
     folders = [os.fsencode(x) for x in SYSTEM_FOLDERS if os.path.isdir(x) and not os.path.islink(x)]
     return [
-        *(Part(folder, PartKind.PACKAGED) for folder in folders),
+        *(SystemFolder(folder, PartKind.PACKAGED) for folder in folders),
         settings or make_settings_part(),
-        Part(b"/var", PartKind.STATE, mount_points=(b"tmp/",)),
+        SystemFolder(b"/var", PartKind.STATE, mount_points=(b"tmp/",)),
     ]
 
 

@@ -12,9 +12,9 @@ import msgspec
 
 from econode.exec.folders.chunking import READ_FLAGS
 from econode.exec.folders.project import SECRET_SEARCH_BYTES
-from econode.exec.formats.manifest import KEY_BYTES, Entry, make_key
+from econode.exec.formats.manifest import KEY_BYTES, ManifestEntry, make_key
 from econode.exec.formats.system_messages import BLOCK_BYTES
-from econode.exec.system.listings import PartCache, Summary
+from econode.exec.system.listings import PartCache, PartSummary
 from econode.project.environment_secrets import Secrets
 
 
@@ -28,7 +28,7 @@ class ServedPart(ABC):
 
     @property
     @abstractmethod
-    def entries(self) -> list[Entry]: ...
+    def entries(self) -> list[ManifestEntry]: ...
 
     def count_blocks(self, index: int) -> int:
         """0 for anything but a listed file with content."""
@@ -52,7 +52,7 @@ class ServedPart(ABC):
 class ListedPart(ServedPart):
     """One version of a part of this machine's system."""
 
-    def __init__(self, cache: PartCache, summary: Summary) -> None:
+    def __init__(self, cache: PartCache, summary: PartSummary) -> None:
         super().__init__(cache.part.top, summary.recipe)
         self.cache = cache
         self.summary = summary
@@ -64,9 +64,11 @@ class ListedPart(ServedPart):
                 self._listing = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
 
     @cached_property
-    def entries(self) -> list[Entry]:
+    def entries(self) -> list[ManifestEntry]:
         """Most runs need no file, and so never load these."""
-        return msgspec.msgpack.decode(self._listing, type=list[Entry]) if self._listing else []
+        return (
+            msgspec.msgpack.decode(self._listing, type=list[ManifestEntry]) if self._listing else []
+        )
 
     def locate(self, index: int) -> bytes:
         return self.cache.part.top + b"/" + self.entries[index].path
@@ -95,8 +97,8 @@ class ListedPart(ServedPart):
     def _has_secret(self, index: int, block: bytes, file: BinaryIO) -> bool:
         if not self._secrets.find(block):
             return False
-        from econode.exec.system.packages import Packages  # slow to import
+        from econode.exec.system.packages import SystemPackages  # slow to import
         from econode.exec.system.screening import is_sent_anyway
 
         is_forced = is_sent_anyway(self.cache.part, self.entries[index].path)
-        return not (is_forced or Packages().is_unchanged(self.locate(index), file))
+        return not (is_forced or SystemPackages().is_unchanged(self.locate(index), file))

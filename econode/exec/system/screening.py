@@ -10,12 +10,12 @@ import re
 from typing import BinaryIO
 
 from econode.exec.folders.project import SECRET_SEARCH_BYTES
-from econode.exec.system.packages import Packages
-from econode.exec.system.parts import Part
+from econode.exec.system.packages import SystemPackages
+from econode.exec.system.parts import SystemFolder
 from econode.project.environment_secrets import Secrets, search_secrets
 from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import Omission, is_key_file, judge_name
-from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
+from econode.project.ignoring import IGNORE_FILE, IgnoreVerdict, load_ignore_rules
 
 SHELL_SCRIPTS = (b".sh", b".bash", b".zsh", b".csh", b".fish")
 PROGRAM_FOLDERS = (b"/bin", b"/sbin")
@@ -50,10 +50,10 @@ def is_forced(location: bytes) -> bool:
     folder = os.path.dirname(location)
     if not os.path.exists(os.path.join(folder, os.fsencode(IGNORE_FILE))):
         return False
-    return load_ignore_rules(folder).judge(location, False) is Verdict.FORCED
+    return load_ignore_rules(folder).judge(location, False) is IgnoreVerdict.FORCED
 
 
-def is_sent_anyway(part: Part, path: bytes) -> bool:
+def is_sent_anyway(part: SystemFolder, path: bytes) -> bool:
     return path in part.forced or is_forced(part.top + b"/" + path)
 
 
@@ -74,7 +74,9 @@ def find_source(path: bytes) -> bytes:
 class Screen:
     """Judges a file by its own name and its content. All may lie in one published library."""
 
-    def __init__(self, packages: Packages, secrets: Secrets, is_library: bool = False) -> None:
+    def __init__(
+        self, packages: SystemPackages, secrets: Secrets, is_library: bool = False
+    ) -> None:
         self._is_library = is_library
         self._packages = packages
         self._secrets = secrets
@@ -115,7 +117,7 @@ def _has_private_name(name: bytes, head: bytes, is_published: bool, is_code: boo
     return not (is_code or name.endswith(_PAGES)) and judge_name(name) is Omission.SECRET
 
 
-def is_private_folder(location: bytes, packages: Packages) -> bool:
+def is_private_folder(location: bytes, packages: SystemPackages) -> bool:
     """Whether a folder stays for its name, such as `secrets` or `.config`."""
     is_named = is_private_name(os.path.basename(location))
     return is_named and not (is_in_library(location) or packages.owns(location))

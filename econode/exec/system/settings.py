@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from typing import BinaryIO
 
 from econode.exec.folders.project import SECRET_SEARCH_BYTES
-from econode.exec.system.parts import Part, PartKind, make_settings_part
+from econode.exec.system.parts import PartKind, SystemFolder, make_settings_part
 from econode.plain_text import to_utf8
 from econode.project.filtering import Omission, judge_name
 from econode.project.ignoring import IGNORE_FILE
@@ -69,7 +69,7 @@ _OPENSSLS_SAMPLES = re.compile(
 _HOST_NAME_CHARS_MIN = 4
 
 
-def choose_settings(project: bytes, has_consent: bool) -> Part:
+def choose_settings(project: bytes, has_consent: bool) -> SystemFolder:
     """/etc as it goes for a project, with or without the owner's settings. Raises OSError."""
     # A project may have a folder `etc` of its own, which its lines then mean.
     lines = (x for x in _read_lines(project) if not glob.glob(x[1:], root_dir=project))
@@ -93,7 +93,7 @@ def _read_lines(folder: bytes) -> list[bytes]:
     return []
 
 
-def is_absent(part: Part, path: bytes) -> bool:
+def is_absent(part: SystemFolder, path: bytes) -> bool:
     """Whether a run does without one of the owner's settings, and is not ended for opening it."""
     if any(fnmatchcase(path + b"/", x.rstrip(b"/") + b"/*") for x in part.absent):
         return True

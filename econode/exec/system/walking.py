@@ -11,18 +11,18 @@ from econode.errors import Error
 from econode.exec.folders.chunking import READ_FLAGS
 from econode.exec.folders.scope import holds_home, is_within
 from econode.exec.formats.container_paths import is_system_path
-from econode.exec.formats.manifest import Entry, Kind, is_valid_path, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, is_valid_path, list_parents
 from econode.exec.system import parts
 from econode.exec.system.barriers import find_closed_folder, is_public, list_ignore_files_above
 from econode.exec.system.installations import is_program
-from econode.exec.system.packages import Packages
-from econode.exec.system.parts import Part, PartKind
+from econode.exec.system.packages import SystemPackages
+from econode.exec.system.parts import PartKind, SystemFolder
 from econode.exec.system.screening import is_forced, is_private_folder
 from econode.exec.system.settings import is_absent
 from econode.exec.system.stamps import Plan, sum_stamp, sum_stamps
 from econode.problem import Problem
 from econode.project.filtering import Omission, is_environment, is_key_file, judge_name
-from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
+from econode.project.ignoring import IGNORE_FILE, IgnoreRules, IgnoreVerdict, load_ignore_rules
 
 _GPU_DRIVER = re.compile(
     rb"lib(cuda|cudadebugger|nvcuvid|nvoptix|nvidia-[\w-]+|\w+_nvidia)\.so[.\d]*|nvidia-smi"
@@ -34,7 +34,7 @@ _SETTLED_NS = 50_000_000
 
 
 @dataclass
-class Walk:
+class SystemWalk:
     """The paths are relative to the part's top. `entries` are the folders, links and mount points.
 
     `own` are the settings that the owner has edited or added, and without which a run must not go
@@ -44,7 +44,7 @@ class Walk:
     `is_settled`, a later change may not show in the `plan`.
     """
 
-    entries: dict[bytes, Entry] = field(default_factory=dict)
+    entries: dict[bytes, ManifestEntry] = field(default_factory=dict)
     files: dict[bytes, os.stat_result] = field(default_factory=dict)
     own: set[bytes] = field(default_factory=set)
     secret: list[bytes] = field(default_factory=list)
@@ -54,7 +54,7 @@ class Walk:
     is_settled: bool = True
 
 
-def walk_part(part: Part, packages: Packages) -> Walk:
+def walk_part(part: SystemFolder, packages: SystemPackages) -> SystemWalk:
     """Raises Problem or OSError."""
     try:
         return _Walker(part, packages).run()
@@ -63,17 +63,17 @@ def walk_part(part: Part, packages: Packages) -> Walk:
 
 
 class _Walker:
-    def __init__(self, part: Part, packages: Packages) -> None:
+    def __init__(self, part: SystemFolder, packages: SystemPackages) -> None:
         self._part = part
         self._packages = packages
         self._prefix = part.top + b"/"
         self._only = parts.GENERATED_STATE if part.kind is PartKind.STATE else part.only
-        self._walk = Walk()
+        self._walk = SystemWalk()
         self._waiting = [b""]
         self._rules: dict[bytes, IgnoreRules] = {}
         """Those of the waiting folders, without a folder's own ignore file."""
 
-    def run(self) -> Walk:
+    def run(self) -> SystemWalk:
         walk = self._walk
         if self._part.kind.is_settings:
             databases = self._packages.list_databases()
@@ -96,7 +96,7 @@ class _Walker:
         rules = self._rules[b""] = load_ignore_rules(os.path.dirname(top))
         if find_closed_folder(top):
             self._walk.private.append(self._waiting.pop())
-        elif rules.judge(top, True) is Verdict.IGNORED:
+        elif rules.judge(top, True) is IgnoreVerdict.IGNORED:
             self._walk.ignored.append(self._waiting.pop())
 
     def _visit(self, folder: bytes) -> None:
@@ -133,7 +133,7 @@ class _Walker:
 
     def _add(self, path: bytes, name: bytes, status: os.stat_result, rules: IgnoreRules) -> None:
         is_folder = stat.S_ISDIR(status.st_mode)
-        if rules.patterns and rules.judge(self._prefix + path, is_folder) is Verdict.IGNORED:
+        if rules.patterns and rules.judge(self._prefix + path, is_folder) is IgnoreVerdict.IGNORED:
             self._walk.ignored.append(path)
         elif not is_public(status):
             if self._is_of_installation(path):
@@ -143,7 +143,9 @@ class _Walker:
         elif _GPU_DRIVER.fullmatch(name) and b"/stubs/" not in path:  # those only serve the linker
             return
         elif stat.S_ISLNK(status.st_mode):
-            self._walk.entries[path] = Entry(path, Kind.LINK, os.readlink(self._prefix + path))
+            self._walk.entries[path] = ManifestEntry(
+                path, EntryKind.LINK, os.readlink(self._prefix + path)
+            )
         elif stat.S_ISREG(status.st_mode):
             with suppress(PermissionError):
                 if self._admits_file(path, status):
@@ -168,17 +170,17 @@ class _Walker:
         location = self._prefix + path
         # Each setting is judged by its whole path, and a published package may have any name.
         is_screened = not kind.is_settings and kind is not PartKind.PACKAGES
-        is_screened = is_screened and rules.judge(location, True) is not Verdict.FORCED
+        is_screened = is_screened and rules.judge(location, True) is not IgnoreVerdict.FORCED
         if is_screened and is_private_folder(location, self._packages):
             self._walk.secret.append(path)
             return
         if self._stays_empty(path):
-            self._walk.entries[path] = Entry(path, Kind.FOLDER)
+            self._walk.entries[path] = ManifestEntry(path, EntryKind.FOLDER)
             return
         # fontconfig rereads all fonts unless their folders have the times that its cache names.
         is_timed = not kind.is_settings and kind is not PartKind.STATE
         modified_ns = max(0, status.st_mtime_ns) if is_timed else 0
-        self._walk.entries[path] = Entry(path, Kind.FOLDER, modified_ns=modified_ns)
+        self._walk.entries[path] = ManifestEntry(path, EntryKind.FOLDER, modified_ns=modified_ns)
         self._waiting.append(path + b"/")
         self._rules[path + b"/"] = rules
 
@@ -219,7 +221,7 @@ class _Walker:
     def _drop_private_names(self) -> None:
         """Of /etc, keep only the links to what is listed, and the folders that are needed."""
         walk = self._walk
-        links = [x.path for x in walk.entries.values() if x.kind is Kind.LINK]
+        links = [x.path for x in walk.entries.values() if x.kind is EntryKind.LINK]
         filled = {parent for path in (*walk.files, *walk.own) for parent in list_parents(path)}
         kept = {path for path in links if self._leads_to_listed(path, filled)}
         outward = set(filter(self._is_setting_elsewhere, set(links) - kept))
@@ -228,7 +230,7 @@ class _Walker:
         filled |= {parent for path in outward for parent in list_parents(path)}
         kept |= filled | {parent for path in kept for parent in list_parents(path)}
         walk.entries = {path: entry for path, entry in walk.entries.items() if path in kept}
-        walk.entries[b"mtab"] = Entry(b"mtab", Kind.LINK, b"/proc/self/mounts")
+        walk.entries[b"mtab"] = ManifestEntry(b"mtab", EntryKind.LINK, b"/proc/self/mounts")
 
     def _leads_to_listed(self, link: bytes, folders: set[bytes]) -> bool:
         real = os.path.realpath(self._prefix + link)
@@ -247,7 +249,11 @@ class _Walker:
         path = point.removesuffix(b"/")
         self._walk.files.pop(path, None)
         for parent in list_parents(path):
-            self._walk.entries[parent] = Entry(parent, Kind.FOLDER)
+            self._walk.entries[parent] = ManifestEntry(parent, EntryKind.FOLDER)
         is_folder = point.endswith(b"/")
-        entry = Entry(path, Kind.FOLDER) if is_folder else Entry(path, Kind.FILE, mode=0o644)
+        entry = (
+            ManifestEntry(path, EntryKind.FOLDER)
+            if is_folder
+            else ManifestEntry(path, EntryKind.FILE, mode=0o644)
+        )
         self._walk.entries[path] = entry

@@ -15,7 +15,7 @@ from econode.exec.folders.baseline import load_baseline, name_bundled_topic
 from econode.exec.folders.git.sent_repositories import digest_references
 from econode.exec.folders.receiving.held import HeldResults
 from econode.exec.folders.workspace_files import WorkspaceFiles
-from econode.exec.formats.manifest import Entry
+from econode.exec.formats.manifest import ManifestEntry
 from econode.exec.formats.messages import STDOUT
 from econode.exec.path_names import PathNames
 from econode.problem import Problem
@@ -51,7 +51,7 @@ class Bundler:
         self._run = run
         self._display = display
 
-    def bring_commits(self, changes: Sequence[Entry]) -> Iterator[bytes]:
+    def bring_commits(self, changes: Sequence[ManifestEntry]) -> Iterator[bytes]:
         """Bundle each repository whose references have changed. Yields the paths of new bundles."""
         if not (tips := self._files.read_tips()):
             return

@@ -12,19 +12,21 @@ from econode.exec.folders.baseline import is_mcp_job, is_workspace
 from econode.exec.folders.workspace_files import WorkspaceFiles
 from econode.exec.formats.steps import INPUT_BYTES_MAX
 from econode.exec.formats.streams import Open
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.exec.routes import SHOW
 from econode.exec.run.remote_command import (
     RemoteCommand,
 )
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
-from econode.exec.workspaces.step import Step, StepOptions, run_attended
+from econode.exec.workspaces.step import StepOptions, WorkspaceStep, run_attended
 from econode.exec.workspaces.step_variables import choose_for_step, find_terms
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 
 
-def open_workspace_files(link: Link, job: JobShown, cleanup: ExitStack) -> WorkspaceFiles | None:
+def open_workspace_files(
+    link: NodeLink, job: JobShown, cleanup: ExitStack
+) -> WorkspaceFiles | None:
     """None unless the job is a workspace that this user has begun in a project."""
     if (project := find_project(link, job)) is None:
         return None
@@ -34,7 +36,7 @@ def open_workspace_files(link: Link, job: JobShown, cleanup: ExitStack) -> Works
 
 
 def run_inside(
-    link: Link, prefix: str, argv: Sequence[str], variables: Mapping[str, str] | None
+    link: NodeLink, prefix: str, argv: Sequence[str], variables: Mapping[str, str] | None
 ) -> int:
     """Run a step on this process's own streams, and return its exit code."""
     job = link.call(SHOW, prefix=prefix)
@@ -46,7 +48,7 @@ def run_inside(
     return _run_step(link, job, command, argv, chosen)
 
 
-def _require_mcp_job(link: Link, job: JobShown) -> None:
+def _require_mcp_job(link: NodeLink, job: JobShown) -> None:
     """Another job may have secrets in its variables, or files that an agent may not send."""
     if project := find_project(link, job):
         with closing(project):
@@ -57,7 +59,7 @@ def _require_mcp_job(link: Link, job: JobShown) -> None:
 
 
 def _run_step(
-    link: Link,
+    link: NodeLink,
     job: JobShown,
     command: RemoteCommand,
     argv: Sequence[str],
@@ -67,11 +69,11 @@ def _run_step(
     read_input = partial(os.read, 0, INPUT_BYTES_MAX) if has_input else None
     options = StepOptions(argv, variables, read_input, is_merged=os.path.sameopenfile(1, 2))
     with ExitStack() as cleanup:
-        step = Step(command, open_workspace_files(link, job, cleanup), link.display)
+        step = WorkspaceStep(command, open_workspace_files(link, job, cleanup), link.display)
         return run_attended(step, options, link.display, job.id)
 
 
-def open_shell(link: Link, prefix: str, argv: Sequence[str]) -> int:
+def open_shell(link: NodeLink, prefix: str, argv: Sequence[str]) -> int:
     from econode.exec.run.terminal import TerminalSession, read_size
 
     job = link.call(SHOW, prefix=prefix)

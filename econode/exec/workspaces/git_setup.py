@@ -14,7 +14,7 @@ import msgspec
 
 from econode.exec.folders.git.commit_facts import UnknownCommit, read_author
 from econode.exec.folders.git.sent_repositories import is_sent, split_path
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.scope import is_within
 from econode.exec.folders.workspace_files import Edits, WorkspaceFiles
 from econode.project.repository import TrackedPaths
@@ -36,7 +36,7 @@ _SCRIPT_BYTES_MAX = 100_000
 @dataclass(frozen=True)
 class GitSetup:
     script: bytes
-    history: History
+    history: ProjectHistory
     job: str
     left: set[bytes]
     """The paths that stay at home."""

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 
 from econode.exec.folders.reconciling import is_changed, list_replaced
 from econode.exec.folders.workspace_files import Displaced, Edits
-from econode.exec.formats.manifest import Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, list_parents
 from econode.exec.path_names import PathNames
 from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.text.wording import Text
@@ -47,7 +47,7 @@ def _describe_start(names: PathNames, edits: Edits) -> Iterator[Text]:
     written = {entry.path: entry for entry in edits.entries}
     kept = overlay.keys() - list_replaced(overlay, written)
     hiding = {x for x in kept & entries.keys() if is_changed(entries[x], overlay[x])}
-    files = {path for path in kept if overlay[path].kind is not Kind.FOLDER}
+    files = {path for path in kept if overlay[path].kind is not EntryKind.FOLDER}
     if paths := files if edits.is_first else files & hiding:
         yield (
             f"this workspace continues from held results: {names.summarize(paths)}. To begin the"
@@ -55,9 +55,9 @@ def _describe_start(names: PathNames, edits: Edits) -> Iterator[Text]:
         )
     if not edits.is_first:
         return
-    if (git := entries.get(b".git")) and git.kind is Kind.FILE:
+    if (git := entries.get(b".git")) and git.kind is EntryKind.FILE:
         yield "git does not work there, since .git only points to a repository that stays here"
-    if git and git.kind is Kind.FOLDER and Omission.SECRET in edits.scan.left.values():
+    if git and git.kind is EntryKind.FOLDER and Omission.SECRET in edits.scan.left.values():
         yield "whatever you have committed has gone with .git, even of the files that stay here"
 
 

@@ -15,11 +15,11 @@ from msgspec.structs import replace
 
 from econode.exec import transfer
 from econode.exec.deliver.earlier_command import explain_end
-from econode.exec.deliver.reporter import Reporter
+from econode.exec.deliver.reporter import JobReporter
 from econode.exec.display import Display, shorten
 from econode.exec.folders.chunking import cut_bytes
 from econode.exec.folders.project import FileChanged
-from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.placing import DeliveryReport
 from econode.exec.folders.scope import is_within
 from econode.exec.folders.workspace_files import Edits, WorkspaceEnded, WorkspaceFiles
 from econode.exec.formats import manifest, messages
@@ -31,7 +31,7 @@ from econode.exec.formats.steps import (
     StartStep,
     StepProgress,
 )
-from econode.exec.link import Seller, SellerFailed
+from econode.exec.link import SellerFailed, SellerLink
 from econode.exec.path_names import PathNames
 from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
 from econode.exec.workspaces.bundles import Bundler, Write
@@ -54,19 +54,19 @@ class StepOptions:
     is_merged: bool = False
 
 
-class Step:
+class WorkspaceStep:
     """One step. `files` are those of a workspace. Methods raise Problem or OSError."""
 
     def __init__(
         self, command: RemoteCommand, files: WorkspaceFiles | None, display: Display
     ) -> None:
         self._command = command
-        self._seller: Seller = command.seller
+        self._seller: SellerLink = command.seller
         self._files = files
         self._display = display
         self._job = shorten(command.seller.link.job)
         self._number = secrets.randbits(60)
-        self._report = Report()
+        self._report = DeliveryReport()
         self._turn = 0
         self._known: bytes | None = None
         self._bundles: list[bytes] = []
@@ -127,7 +127,7 @@ class Step:
 
     def _run_unseen(self, argv: Sequence[str], given: bytes, write: Write) -> int:
         read_input = partial(io.BytesIO(given).read, INPUT_BYTES_MAX) if given else None
-        step = Step(self._command, None, self._display)
+        step = WorkspaceStep(self._command, None, self._display)
         try:
             progress = step._attend(StepOptions(argv, {}, read_input), lambda: None, write)
         except (Problem, OSError):
@@ -254,8 +254,8 @@ class Step:
                 progress = self._collect()
             self._deliver(files, progress)
         self._display.note_folder(files.project.folder)
-        reporter = Reporter(self._display, files.project, self._job, files.find_working_folder())
-        if self._report != Report():
+        reporter = JobReporter(self._display, files.project, self._job, files.find_working_folder())
+        if self._report != DeliveryReport():
             self._display.print_status(reporter.describe_changes(self._report))
             reporter.finish(self._report, may_ask=False)
         self._display.note_delivery([], [], {os.fsdecode(x): "commits" for x in self._bundles}, {})
@@ -282,7 +282,7 @@ class Step:
         self._report.add(files.deliver(seller.peer, seller.is_trusted(), recipe, changes, download))
 
 
-def run_attended(step: Step, options: StepOptions, display: Display, job: str) -> int:
+def run_attended(step: WorkspaceStep, options: StepOptions, display: Display, job: str) -> int:
     """Run a step on this process's own streams. Its signals, and its end, reach the step."""
     display.forward_signals(step.send_signal)
     has_started = threading.Event()

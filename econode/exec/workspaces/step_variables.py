@@ -8,13 +8,13 @@ from msgspec.structs import replace
 
 from econode.exec.deliver.earlier_command import find_project
 from econode.exec.describe.option import Interface
-from econode.exec.describe.variables import SearchTerms, Variables, load_terms
+from econode.exec.describe.variables import CommandVariables, SearchTerms, load_terms
 from econode.exec.display import Display, shorten
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.schemas.jobs import JobShown
 
 
-def find_terms(link: Link, job: JobShown) -> SearchTerms | None:
+def find_terms(link: NodeLink, job: JobShown) -> SearchTerms | None:
     """None unless this user has begun the job in a project. Raises Problem."""
     if (project := find_project(link, job)) is None:
         return None
@@ -36,7 +36,7 @@ def choose_for_step(
         return given or {}
     if display.interface is Interface.MCP:
         terms = replace(terms, is_owner=False)
-    variables = Variables(terms, argv)
+    variables = CommandVariables(terms, argv)
     if unanswered := variables.list_open([seller]):
         raise variables.make_refusal(unanswered, display.interface)
     chosen = variables.choose([seller])

@@ -13,7 +13,7 @@ from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from econode.formats.file_list import FILES_MAX
-from econode.functions.pickling import LARGE_BYTES, Packer, Pickled, Seen, Shared, is_plain
+from econode.functions.pickling import LARGE_BYTES, Pickled, Seen, Shared, ValuePacker, is_plain
 
 _SMALL_ITEMS = 16
 _VISITS_MAX = 1_024
@@ -25,7 +25,7 @@ _WITHOUT_IDENTITY = (str, bytes, tuple, frozenset, Enum, Shared, *_DEFINITIONS)
 class _LargeValue:
     """A large value within a call's arguments."""
 
-    def __init__(self, packer: Packer, value: Any) -> None:
+    def __init__(self, packer: ValuePacker, value: Any) -> None:
         self._packer = packer
         self.value = value
 
@@ -42,7 +42,9 @@ class ArgumentPacker:
     list of several calls' arguments.
     """
 
-    def __init__(self, packer: Packer, seen: Seen, *, is_chunked: bool, is_steady: bool) -> None:
+    def __init__(
+        self, packer: ValuePacker, seen: Seen, *, is_chunked: bool, is_steady: bool
+    ) -> None:
         self._is_steady = is_steady
         self._is_chunked = is_chunked
         self._packer = packer

@@ -17,7 +17,7 @@ from econode.machine.environments import NoWheel
 from econode.machine.package_index import FULL_PYTHON
 from econode.project.distributions import list_with_dependencies
 from econode.project.locking import list_lacking, lock_versions
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 
 
 class Locked(NamedTuple):
@@ -48,7 +48,7 @@ class Locker:
         self, requirements: Sequence[str], runs_locally: bool, warn: Warner, machine: str
     ) -> None:
         self._make_lock = partial(environments.make_lock, machine=machine)
-        self._target = Target(machine)
+        self._target = TargetPlatform(machine)
         self._requirements = requirements
         self._runs_locally = runs_locally
         self._warn = warn

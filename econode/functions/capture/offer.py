@@ -12,12 +12,12 @@ from bisect import bisect
 from collections.abc import Collection, Iterable
 
 from econode.formats.file_list import FILES_MAX, decode_with_files, encode_with_files
-from econode.formats.folder_listing import FOLDER, Entry, Listing
-from econode.functions.calls import Call
+from econode.formats.folder_listing import FOLDER, FolderEntry, Listing
+from econode.functions.calls import FunctionCall
 from econode.functions.capture.offer_contents import SMALL_BYTES, ContentUploader, Group
 from econode.functions.capture.offer_listing import Listed, Lister, read_entry
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.capture.store import Store
+from econode.functions.capture.store import ScratchStore
 from econode.project.environment_secrets import Secrets
 
 MISSES_MAX, MISSES_REMOTE_ONLY_MAX = 6, 64
@@ -29,10 +29,12 @@ _MISSES_BEFORE_READING_AHEAD = 4
 _READ_AHEAD_DOUBLINGS_MAX = 20
 
 
-class Offer:
+class FileSupplier:
     """Supplies calls with files. `variables` names the environment variables that may be sent."""
 
-    def __init__(self, rules: OfferRules, store: Store, variables: Collection[str] = ()) -> None:
+    def __init__(
+        self, rules: OfferRules, store: ScratchStore, variables: Collection[str] = ()
+    ) -> None:
         self.rules = rules
         self._variables = variables
         self._store = store
@@ -41,11 +43,11 @@ class Offer:
         self._whole_folder: Group | None = None
         self._lock = threading.Lock()
 
-    def needs_no_io(self, call: Call) -> bool:
+    def needs_no_io(self, call: FunctionCall) -> bool:
         """Whether `supply` reads and uploads nothing for this call."""
         return not (self.rules.roots or any(map(self._store.needs_upload, call.paths)))
 
-    def supply(self, call: Call) -> None:
+    def supply(self, call: FunctionCall) -> None:
         """Upload a call's files, and put the current lock and the offered files into its input.
 
         Raises Error.
@@ -67,7 +69,7 @@ class Offer:
                 reads.listed = self._lister.get(reads.submitted_s)
                 self._supply_files(call)
 
-    def supply_awaited(self, call: Call, name: str) -> bool:
+    def supply_awaited(self, call: FunctionCall, name: str) -> bool:
         """Add the file for which a call is suspended. Returns whether it could. Raises Error."""
         reads = call.reads
         with self._lock:
@@ -77,7 +79,7 @@ class Offer:
             self._supply_files(call)
             return name in reads.sent
 
-    def _supply_files(self, call: Call) -> None:
+    def _supply_files(self, call: FunctionCall) -> None:
         reads = call.reads
         program = call.program
         names = [*sorted(reads.missed), *reads.named, *program.common, *program.read_twice]
@@ -94,12 +96,12 @@ class Offer:
         reads.sent = frozenset(name for group in groups for name, _ in group)
         call.data = encode_with_files(files, body)
 
-    def _is_current(self, files: Iterable[tuple[str, Entry]]) -> bool:
+    def _is_current(self, files: Iterable[tuple[str, FolderEntry]]) -> bool:
         return all(
             read_entry(os.path.join(self.rules.folder, name)) == entry for name, entry in files
         )
 
-    def _select_sendable(self, call: Call, names: Iterable[str]) -> dict[str, Entry]:
+    def _select_sendable(self, call: FunctionCall, names: Iterable[str]) -> dict[str, FolderEntry]:
         if not (files := _select_files(call.reads.listing, names)):
             return {}
         secrets = Secrets(call.context.variables, self._variables)
@@ -107,7 +109,7 @@ class Offer:
             version for version in files.items() if self._contents.may_send(version, secrets)
         )
 
-    def make_input(self, call: Call, seller: str) -> bytes:
+    def make_input(self, call: FunctionCall, seller: str) -> bytes:
         """A supplied call's input. For a trusted seller it also has files that the call may open
         next, which saves round trips. Raises Error."""
         program = call.program
@@ -125,7 +127,7 @@ class Offer:
             files += [file for file in map(self._contents.upload, groups) if file not in files]
         return encode_with_files(files, body)
 
-    def _find_whole_folder(self, call: Call) -> Group | None:
+    def _find_whole_folder(self, call: FunctionCall) -> Group | None:
         """All files of a small folder as they were at first, unless any has changed since."""
         listing = call.reads.listing
         if self._whole_folder is None:
@@ -139,7 +141,7 @@ class Offer:
             return self._whole_folder
         return None
 
-    def _read_ahead(self, call: Call) -> dict[str, Entry]:
+    def _read_ahead(self, call: FunctionCall) -> dict[str, FolderEntry]:
         """Small files near those that a call has missed: twice as many after each miss."""
         reads = call.reads
         if len(reads.missed) < _MISSES_BEFORE_READING_AHEAD:
@@ -157,11 +159,11 @@ class Offer:
         return dict(version for version in files.items() if self._is_current([version]))
 
 
-def _select_files(listing: Listing, names: Iterable[str]) -> dict[str, Entry]:
+def _select_files(listing: Listing, names: Iterable[str]) -> dict[str, FolderEntry]:
     return {name: listing[name] for name in names if listing.get(name, FOLDER) != FOLDER}
 
 
-def _record_missed(call: Call, names: Collection[str]) -> None:
+def _record_missed(call: FunctionCall, names: Collection[str]) -> None:
     program = call.program
     call.reads.missed = call.reads.missed.union(names)
     repeated = sorted(program.missed.intersection(names).difference(program.common))
@@ -171,14 +173,14 @@ def _record_missed(call: Call, names: Collection[str]) -> None:
     program.missed.update(names)
 
 
-def note_read(call: Call, names: Collection[str]) -> None:
+def note_read(call: FunctionCall, names: Collection[str]) -> None:
     """Record the offered files that a call has read. Further calls get those of the last two."""
     program = call.program
     program.read_twice = program.read_last.intersection(names)
     program.read_last = frozenset(names)
 
 
-def handle_missing_files(call: Call, names: Collection[str], seller: str) -> str:
+def handle_missing_files(call: FunctionCall, names: Collection[str], seller: str) -> str:
     """Record the files that a call opened on a seller without having their content.
 
     Returns an empty string if the call should be sent again with those files, and otherwise the

@@ -10,12 +10,12 @@ from econode.errors import Error
 from econode.formats.file_list import NamedFile
 from econode.formats.folder_listing import (
     BUNDLE_NAME,
-    Entry,
+    FolderEntry,
     encode_member_header,
     make_content_name,
 )
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.capture.store import Store
+from econode.functions.capture.store import ScratchStore
 from econode.project.environment_secrets import Secrets, contains_credentials
 from econode.project.image_files import is_image_head
 
@@ -23,7 +23,7 @@ SMALL_BYTES = 256 << 10
 _BUNDLE_FILES_MIN = 9
 _READ_BYTES = 1 << 20
 
-Version = tuple[str, Entry]
+Version = tuple[str, FolderEntry]
 """One version of a file: its relative path, with its size and times."""
 Group = frozenset[Version]
 """The files of one upload: a single file, or a bundle."""
@@ -32,7 +32,7 @@ Group = frozenset[Version]
 class ContentUploader:
     """Groups and uploads the offered files of one Executor, and remembers the uploads."""
 
-    def __init__(self, rules: OfferRules, store: Store) -> None:
+    def __init__(self, rules: OfferRules, store: ScratchStore) -> None:
         self._rules = rules
         self._store = store
         self._sendable: dict[Version, bool] = {}
@@ -52,7 +52,7 @@ class ContentUploader:
                 self._sendable[version] = is_named or not is_private
         return self._sendable.get(version, False)
 
-    def group(self, files: Mapping[str, Entry], count_max: int) -> list[Group]:
+    def group(self, files: Mapping[str, FolderEntry], count_max: int) -> list[Group]:
         """Divide files into at most `count_max` groups, reusing uploaded groups where possible."""
         ungrouped = set(files.items())
         groups = []

@@ -13,9 +13,9 @@ from typing import NamedTuple
 from econode.errors import Error
 from econode.formats import folder_listing
 from econode.formats.file_list import NamedFile
-from econode.formats.folder_listing import FOLDER, Entry, Listing
+from econode.formats.folder_listing import FOLDER, FolderEntry, Listing
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.capture.store import Store
+from econode.functions.capture.store import ScratchStore
 from econode.machine.folder_watch import CHANGES, FolderWatch, Overflow
 from econode.project.ignoring import IGNORE_FILE, IgnoreRules, load_ignore_rules
 
@@ -34,23 +34,23 @@ class Listed(NamedTuple):
     files: tuple[NamedFile, ...] = ()
 
 
-def read_entry(path: str) -> Entry | None:
+def read_entry(path: str) -> FolderEntry | None:
     """The listing's entry for a path; None unless it is a folder or a file of allowed size."""
     with suppress(OSError):
         return _make_entry(os.stat(path))
     return None
 
 
-def _make_entry(file_stat: os.stat_result) -> Entry | None:
+def _make_entry(file_stat: os.stat_result) -> FolderEntry | None:
     if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size <= folder_listing.FILE_BYTES_MAX:
-        return Entry(file_stat.st_size, max(0, file_stat.st_mtime_ns), file_stat.st_ctime_ns)
+        return FolderEntry(file_stat.st_size, max(0, file_stat.st_mtime_ns), file_stat.st_ctime_ns)
     return FOLDER if stat.S_ISDIR(file_stat.st_mode) else None
 
 
 class Lister:
     """Keeps the listing of offered files current. Only one thread may use it at a time."""
 
-    def __init__(self, rules: OfferRules, store: Store) -> None:
+    def __init__(self, rules: OfferRules, store: ScratchStore) -> None:
         self._rules = rules
         self._store = store
         self._listed = Listed({})
@@ -121,7 +121,7 @@ class Lister:
 
 def list_offered(rules: OfferRules, on_folder: Callable[[str], None] = lambda _: None) -> Listed:
     """List the offered files and folders. Raises Error if there are too many."""
-    listing: dict[str, Entry] = {}
+    listing: dict[str, FolderEntry] = {}
     executables = set()
     folders = 0
     prefix = os.path.join(rules.folder, "")

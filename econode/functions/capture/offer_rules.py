@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from econode.project.filtering import Omission, is_environment, judge_name
-from econode.project.ignoring import IgnoreRules, Verdict, load_ignore_rules
+from econode.project.ignoring import IgnoreRules, IgnoreVerdict, load_ignore_rules
 
 PathsOption = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
 
@@ -74,7 +74,7 @@ class OfferRules(NamedTuple):
             return False
         is_folder = os.path.isdir(path)
         ignore_rules = ignore_rules or load_ignore_rules(folder)
-        if ignore_rules.judge(os.fsencode(path), is_folder) is Verdict.IGNORED:
+        if ignore_rules.judge(os.fsencode(path), is_folder) is IgnoreVerdict.IGNORED:
             return False
         if os.path.islink(path):
             real = self._replace(roots=tuple(map(os.path.realpath, self.roots)))
@@ -88,7 +88,7 @@ def _list_private(folder: str, changed_ns: int, ignore_rules: IgnoreRules) -> li
     def is_private(entry: os.DirEntry[bytes]) -> bool:
         if omission := judge_name(entry.name):
             return omission is Omission.SECRET and not entry.name.startswith(b".")
-        return ignore_rules.judge(entry.path, entry.is_dir()) is Verdict.IGNORED
+        return ignore_rules.judge(entry.path, entry.is_dir()) is IgnoreVerdict.IGNORED
 
     with os.scandir(os.fsencode(folder)) as entries:
         return [os.fsdecode(entry.name) for entry in entries if is_private(entry)]

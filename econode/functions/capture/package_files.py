@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from econode.errors import Error
-from econode.formats.folder_listing import FOLDER, Entry
+from econode.formats.folder_listing import FOLDER, FolderEntry
 from econode.functions.capture import modules
 from econode.functions.capture.offer_listing import read_entry, walk_offered
 from econode.functions.capture.offer_rules import OfferRules
@@ -36,7 +36,7 @@ class PackageData(NamedTuple):
     """The folders of the user's packages, and the current size and mtime of each file in them."""
 
     folders: tuple[str, ...] = ()
-    files: tuple[tuple[str, Entry], ...] = ()
+    files: tuple[tuple[str, FolderEntry], ...] = ()
 
 
 class PackageFiles:
@@ -62,7 +62,7 @@ class PackageFiles:
             tuple(listed), tuple(file for files in listed.values() for file in files)
         )
 
-    def _list(self, folder: str) -> list[tuple[str, Entry]]:
+    def _list(self, folder: str) -> list[tuple[str, FolderEntry]]:
         """List the files in a package's folder. Returns none if they exceed the limits, or if the
         folder is the whole project, that is, it contains the script or the working folder."""
         script = getattr(sys.modules["__main__"], "__file__", None) or ""

@@ -47,7 +47,7 @@ class StoredLock(NamedTuple):
     packages: frozenset[str]
 
 
-class Packages:
+class FunctionPackages:
     """The growing lock of one function. Thread-safe.
 
     `imports` are the installed modules that the function names. `extend` locks its packages

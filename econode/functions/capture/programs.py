@@ -1,7 +1,7 @@
 """Turns functions and their arguments into calls, pickled for sellers and for local workers.
 
 A function is sent once, as a `Job` with the user's modules and a lock of its packages; together
-they form a `Program`. Each `Call` then adds its arguments and a random seed.
+they form a `PickledFunction`. Each `FunctionCall` then adds its arguments and a random seed.
 
 A call is one run of a function that was submitted to an Executor. A lock lists the exact versions
 of packages. Local workers are processes on the buyer's own machine. To bind a function is to pickle
@@ -26,19 +26,26 @@ from typing import Any, NamedTuple
 from econode.errors import Error
 from econode.formats.file_list import FILES_MAX, NamedFile, encode_with_files
 from econode.functions import travelling
-from econode.functions.calls import Call, Context, OwnCall, Program, Reads, read_context
+from econode.functions.calls import (
+    CallContext,
+    FileReads,
+    FunctionCall,
+    OwnCall,
+    PickledFunction,
+    read_context,
+)
 from econode.functions.capture import modules
 from econode.functions.capture.arguments import ArgumentPacker
 from econode.functions.capture.locking import Locked, Locker
 from econode.functions.capture.named_files import find_mentioned, list_exact_paths
 from econode.functions.capture.named_variables import find_unsent
 from econode.functions.capture.package_files import PackageData, PackageFiles, pack_files
-from econode.functions.capture.packages import Packages, StoredLock
-from econode.functions.capture.reach import Reach
-from econode.functions.capture.store import Store
+from econode.functions.capture.packages import FunctionPackages, StoredLock
+from econode.functions.capture.reach import PickleReach
+from econode.functions.capture.store import ScratchStore
 from econode.functions.local.own_pool import OwnPool, PoolOptions, PreparedFunction
 from econode.functions.local.shared_copies import SharedCopy
-from econode.functions.pickling import Packer, Pickled, Seen, Shared
+from econode.functions.pickling import Pickled, Seen, Shared, ValuePacker
 from econode.functions.progress import Warner
 from econode.machine.package_index import MACHINE
 from econode.project.environment_secrets import Secrets, explain_secret
@@ -55,7 +62,7 @@ _SECRET_CHARS_MIN = 12
 """Shorter strings are not treated as leaks: they may equal an environment variable by chance."""
 
 
-class Options(NamedTuple):
+class CaptureOptions(NamedTuple):
     """The options of an Executor that shape its calls.
 
     With `seeks_files`, each call's code and arguments are searched for paths of files, which are
@@ -85,7 +92,7 @@ class _SentJob:
     job: Job
     digest: bytes
     packages: frozenset[str]
-    program: Program
+    program: PickledFunction
     paths: dict[NamedFile, Path]
 
 
@@ -114,9 +121,9 @@ class _BoundFunction(NamedTuple):
     identity: object
     name: str
     parcel: Parcel
-    reach: Reach
+    reach: PickleReach
     settings: Settings
-    context: Context
+    context: CallContext
     digest: bytes
     own: PreparedFunction | None
     named: list[str]
@@ -132,13 +139,13 @@ class Programs:
     """Makes the calls of one Executor. `own` is None if this machine takes no calls."""
 
     def __init__(
-        self, options: Options, store: Store, warn: Warner, own: OwnPool | None = None
+        self, options: CaptureOptions, store: ScratchStore, warn: Warner, own: OwnPool | None = None
     ) -> None:
         self._options = options
         self._store = store
         self._warn = warn
         self._local_pool = own
-        self._packer = Packer(store.write_temporary)
+        self._packer = ValuePacker(store.write_temporary)
         self._nonce = os.urandom(16)
         self._locker = Locker(options.packages, own is not None, warn, options.machine)
         self._lock = threading.RLock()
@@ -146,7 +153,7 @@ class Programs:
         self._seeds = random.Random(os.urandom(SEED_BYTES))
         self._copies: dict[tuple[NamedFile, Path], SharedCopy] = {}
         self._sent_jobs: dict[object, _SentJob] = {}
-        self._context: tuple[object, Context] = None, read_context()
+        self._context: tuple[object, CallContext] = None, read_context()
         self._call_counts = Counter[bytes]()
         self._initializer: Pickled | None = None
         self._package_files = PackageFiles()
@@ -177,8 +184,8 @@ class Programs:
         *,
         is_chunked: bool = False,
         is_steady: bool = False,
-    ) -> Callable[..., Call]:
-        """Pickle a function as it is now. Returns a function that makes a `Call` from arguments.
+    ) -> Callable[..., FunctionCall]:
+        """Pickle a function as it is now. Returns a maker of a `FunctionCall` from arguments.
 
         With `is_chunked`, that function takes a list of the arguments of several calls.
         `is_steady` says that the user's code cannot change an argument between two calls.
@@ -193,7 +200,7 @@ class Programs:
         sent = partial(travelling.run_chunk, function) if is_chunked else function
         code = self._pack(self._packer.pack, sent, seen)
         initializer = self._pack_initializer()
-        reach = Reach(partial(self._packer.pack_variable, seen), self._warn)
+        reach = PickleReach(partial(self._packer.pack_variable, seen), self._warn)
         reach.add(code).add(initializer)
         parcel = Parcel(
             code.data, tuple(reach.variables.values()), tuple(_index_classes_by_name(reach))
@@ -229,11 +236,11 @@ class Programs:
         arguments = ArgumentPacker(self._packer, seen, is_chunked=is_chunked, is_steady=is_steady)
         return partial(self._make_call, bound, seen, arguments)
 
-    def _find_unsent_variable(self, function: Any, reach: Reach, context: Context) -> str:
+    def _find_unsent_variable(self, function: Any, reach: PickleReach, context: CallContext) -> str:
         values = [*reach.texts.values(), *_list_bound_values(function, reach)]
         return find_unsent(reach.needs.codes, values, context.variables, self._options.variables)
 
-    def _read_settings(self, reach: Reach) -> Settings:
+    def _read_settings(self, reach: PickleReach) -> Settings:
         """Read the process's settings that are sent with a call.
 
         Settings that cannot be pickled, or that hold a secret, keep the function on this machine.
@@ -279,7 +286,7 @@ class Programs:
                     self._initializer.obstacle = f"its initializer{obstacle.removeprefix('it')}"
             return self._initializer
 
-    def _read_context(self) -> Context:
+    def _read_context(self) -> CallContext:
         """The current folder, `sys.path` and environment.
 
         It is cached, since decoding the environment takes longer than the rest of a submission.
@@ -297,7 +304,7 @@ class Programs:
         arguments: ArgumentPacker,
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
-    ) -> Call:
+    ) -> FunctionCall:
         pickled_args = self._pack(arguments.pack, args, kwargs)
         is_single_use = bound.own and bound.own.code.is_single_use
         can_share_template = pickled_args.needs_only_modules and not is_single_use
@@ -314,14 +321,14 @@ class Programs:
         data = template.head + pickle.dumps(
             (seed, number, template.function, template.settings, parcel)
         )
-        call = Call(
+        call = FunctionCall(
             template.sent_job.program,
             data,
             template.paths,
             template.copies,
             bound.context,
             template.classes,
-            reads=Reads(data, ()),
+            reads=FileReads(data, ()),
             own_paths=template.own_paths,
             unsent_variable=template.unsent_variable,
         )
@@ -401,7 +408,7 @@ class Programs:
             )
         return number
 
-    def _get_or_make_job(self, bound: _BoundFunction, reach: Reach) -> _SentJob:
+    def _get_or_make_job(self, bound: _BoundFunction, reach: PickleReach) -> _SentJob:
         packages = modules.find_providing_packages(reach.needs.modules)
         own = {*reach.sources, *filter(self._packer.is_own, reach.needs.codes.values())}
         reach.needs.obstacle = reach.needs.obstacle or self._find_secret(reach, bound.context)
@@ -424,7 +431,7 @@ class Programs:
             )
         return sent_job
 
-    def _find_secret(self, reach: Reach, context: Context) -> str:
+    def _find_secret(self, reach: PickleReach, context: CallContext) -> str:
         """Look for a global variable that would send the value of an environment variable along by
         accident. Returns a description of it, or an empty string.
 
@@ -445,7 +452,7 @@ class Programs:
     def _make_job(
         self,
         bound: _BoundFunction,
-        reach: Reach,
+        reach: PickleReach,
         packages: set[str],
         own_modules: list[str],
         data: PackageData,
@@ -475,7 +482,7 @@ class Programs:
         code_file, code_path = self._store.keep(function, "function")
         source_locations = frozenset(reach.needs.sources)
         runs_here = is_installed and self._local_pool is not None
-        program = Program(
+        program = PickledFunction(
             lock_file,
             code_file,
             source_locations,
@@ -490,7 +497,7 @@ class Programs:
             )
         if locked_packages and is_installed:
             first = StoredLock(lock_file, lock_path, locked_packages | wheelless)
-            program.packages = Packages(
+            program.packages = FunctionPackages(
                 first, installed, partial(self._extend_lock, resolved, packages)
             )
         digest = _digest(lock, sources, hashlib.sha256(carried.archive).digest())
@@ -504,13 +511,13 @@ class Programs:
         return StoredLock(*stored, resolved.packages | resolved.carried)
 
 
-def _list_constants(function: Any, reach: Reach) -> list[Any]:
+def _list_constants(function: Any, reach: PickleReach) -> list[Any]:
     """The constants and globals of a function's code, and the arguments bound to it."""
     texts = (x for code in reach.needs.codes for x in code.co_consts if isinstance(x, str))
     return [*_list_bound_values(function, reach), *texts]
 
 
-def _list_bound_values(function: Any, reach: Reach) -> list[Any]:
+def _list_bound_values(function: Any, reach: PickleReach) -> list[Any]:
     """The arguments bound to a function, and the texts and paths among its code's globals."""
     constants = [getattr(function, name, ()) for name in ("args", "keywords", "__defaults__")]
     for code, module in reach.needs.codes.items():
@@ -523,7 +530,7 @@ def _list_bound_values(function: Any, reach: Reach) -> list[Any]:
     return constants
 
 
-def _index_classes_by_name(reach: Reach) -> dict[str, type]:
+def _index_classes_by_name(reach: PickleReach) -> dict[str, type]:
     """The user's classes by name, except classes whose name is ambiguous."""
     named = {name_class(kind): kind for kind in reach.needs.classes}
     counts = Counter(map(name_class, reach.needs.classes))

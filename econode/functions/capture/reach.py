@@ -31,7 +31,7 @@ _WRAPPED: dict[type, tuple[str, ...]] = {
 }
 
 
-class Reach:
+class PickleReach:
     """Collects the modules, variables and classes that the pickles given to `add` depend on.
 
     `pack` pickles a variable's value, and `warn` warns the user.

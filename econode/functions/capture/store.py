@@ -29,7 +29,7 @@ class _SelfDeletingPath(PosixPath):
     """The path of a file that is deleted with this object. Unlike a `Path`, it has weak refs."""
 
 
-class Store:
+class ScratchStore:
     """Stores bytes as files in the private folder `scratch`. `put` uploads a file to the node."""
 
     def __init__(self, put: Callable[[Path], NamedFile], scratch: Path) -> None:

@@ -18,12 +18,12 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.functions.calls import Context
+from econode.functions.calls import CallContext
 from econode.functions.capture.offer_listing import Listed
 from econode.functions.local.redirected_writes import Redirection
 from econode.functions.local.skewed_clocks import skew_clocks
 from econode.functions.local.worker_loop import Reply, serve
-from econode.machine.folder_layout import Content, DesiredFiles, Layout
+from econode.machine.folder_layout import DesiredFiles, FileRange, FolderLayout
 from econode.machine.folder_watch import Overflow
 from econode.runtime.function_call import SHARED_FOLDER, Function
 from econode.runtime.sandbox import SANDBOX
@@ -34,7 +34,7 @@ _FUNCTIONS_MAX = 16
 _REUSED_FOLDER_ENTRIES_MIN = 200
 
 
-class Check(NamedTuple):
+class CheckRequest(NamedTuple):
     """A request to run a call again in `folder`.
 
     `links` maps each shared file's path in a sandbox to its path on this machine. `listed` has
@@ -49,7 +49,7 @@ class Check(NamedTuple):
     protected: Collection[str]
     listed: Listed | None
     sent: Collection[str]
-    context: Context
+    context: CallContext
     folder: Path
     skew_at_s: float = 0
 
@@ -63,9 +63,9 @@ class _Checker:
     def __init__(self) -> None:
         self._redirection = Redirection()
         self._listed = Listed({})
-        self._layout: Layout | None = None
+        self._layout: FolderLayout | None = None
 
-    def answer(self, check: Check) -> Reply:
+    def answer(self, check: CheckRequest) -> Reply:
         sys.path[:] = check.context.path
         os.environ.clear()
         os.environ.update(check.context.variables)
@@ -83,10 +83,10 @@ class _Checker:
             self._redirection.end()
         return "done", b"".join(body), [check.folder / file for file in files]
 
-    def _lay_out(self, check: Check) -> None:
+    def _lay_out(self, check: CheckRequest) -> None:
         listing = self._listed.entries
         paths = {name: Path(check.context.folder, name) for name in check.sent if name in listing}
-        contents = {name: Content(path, 0, listing[name].size) for name, path in paths.items()}
+        contents = {name: FileRange(path, 0, listing[name].size) for name, path in paths.items()}
         wanted = DesiredFiles(listing, contents, self._listed.executables)
         if self._layout is not None:
             with suppress(OSError, Overflow):  # then the folder is made anew
@@ -103,12 +103,12 @@ class _Checker:
             self._layout.close()
         shutil.rmtree(folder, ignore_errors=True)  # the last call's files have been moved by now
         folder.mkdir(parents=True)
-        layout = Layout(folder, watched=is_reused)
+        layout = FolderLayout(folder, watched=is_reused)
         self._layout = layout if is_reused else None
         SANDBOX.list_touched = partial(_list_touched, layout) if is_reused else None
         layout.apply(wanted)
 
-    def _link_shared(self, check: Check) -> None:
+    def _link_shared(self, check: CheckRequest) -> None:
         tempfile.tempdir = str(check.folder.parent)  # the Executor removes it
         os.chdir(check.folder)
         shutil.rmtree(SHARED_FOLDER, ignore_errors=True)
@@ -117,7 +117,7 @@ class _Checker:
             Path(link).symlink_to(target)
 
 
-def _list_touched(layout: Layout) -> Mapping[str, Stamp | None]:
+def _list_touched(layout: FolderLayout) -> Mapping[str, Stamp | None]:
     try:
         return layout.list_touched()
     except Overflow:  # nothing reads the events during a check

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
-from econode.functions.calls import Group
+from econode.functions.calls import VariableGroup
 from econode.functions.capture import sources
 from econode.runtime import seeds
 from econode.runtime.loading import load
@@ -47,7 +47,7 @@ class Globals:
         for variable in variables:
             self._last_pickles.update(dict.fromkeys(variable.places, variable.data))
 
-    def refresh(self, variables: Sequence[Variable], groups: Sequence[Group]) -> None:
+    def refresh(self, variables: Sequence[Variable], groups: Sequence[VariableGroup]) -> None:
         """Write the variables that the program has changed."""
         MODULES.places = {place for variable in variables for place in variable.places}
         for name in dict.fromkeys(place[0] for place in MODULES.places - self._last_pickles.keys()):
@@ -59,7 +59,7 @@ class Globals:
             if isinstance(variable.data, str) and variable.places[0] not in self._last_pickles:
                 check_type(variable.places[0], variable.data)
             elif isinstance(variable.data, bytes) and number not in written:
-                group = by_member.get(number) or Group((number,), b"")
+                group = by_member.get(number) or VariableGroup((number,), b"")
                 members = [variables[member] for member in group.members]
                 if self._is_changed(variable) or self._has_lost_sharing(members):
                     self._write(members, load(group.data) if group.data else [load(variable.data)])

@@ -19,7 +19,7 @@ from typing import Any
 
 from econode.errors import FunctionFailed
 from econode.formats.file_list import decode_with_files
-from econode.functions.calls import Call, Context, Outcome
+from econode.functions.calls import CallContext, FunctionCall, FunctionOutcome
 from econode.functions.capture.offer_listing import Listed, read_entry
 from econode.functions.local import check_worker
 from econode.functions.local.process_tree import freeze_descendants, send_signal
@@ -43,7 +43,7 @@ class ProcessBroke(FunctionFailed, BrokenProcessPool):
     """Raised if a worker process has died or its initializer has failed. Other calls continue."""
 
 
-class Interrupted(FunctionFailed):
+class LocalRunInterrupted(FunctionFailed):
     """Raised for a run that `OwnWorker.interrupt` has ended, and for a stopped check."""
 
 
@@ -90,7 +90,7 @@ class _Process:
             for path in reply[1]:  # they may be half written
                 with suppress(OSError):
                     os.unlink(path)
-            raise Interrupted("the call was abandoned on this machine")
+            raise LocalRunInterrupted("the call was abandoned on this machine")
         if kind == "short":
             raise FunctionFailed(f"the function ran out of {reply[1]} on this machine")
         raise ProcessBroke(f"the initializer failed on this machine:\n{reply[1].rstrip()}")
@@ -171,15 +171,15 @@ class OwnWorker:
         self._check_process = _Process(partial(start_interpreter, check_worker.work, variables))
         self._pool_process = _Process(start) if start else None
         self._calls_max = calls_max
-        self._context: Context | None = None
+        self._context: CallContext | None = None
         self._listed: Listed | None = None
         self._lock = threading.Lock()
-        self._running: tuple[Call, _Process] | None = None
+        self._running: tuple[FunctionCall, _Process] | None = None
         self._was_interrupted = False
 
     def run(
-        self, call: Call, listen: Listen | None = None, *, seeks_writes: bool = False
-    ) -> Outcome:
+        self, call: FunctionCall, listen: Listen | None = None, *, seeks_writes: bool = False
+    ) -> FunctionOutcome:
         """Run a call as a process pool does. Raises FunctionFailed if the process dies, a resource
         runs out, or a shared file has changed."""
         assert self._pool_process is not None
@@ -196,7 +196,7 @@ class OwnWorker:
             _list_protected(call, own.shared),
         )
         try:
-            return Outcome(
+            return FunctionOutcome(
                 *self._run_in_process(self._pool_process, call, request, listen or self._on_output)
             )
         finally:
@@ -205,17 +205,18 @@ class OwnWorker:
 
     def check(
         self,
-        call: Call,
+        call: FunctionCall,
         make_path: Callable[[str], Path],
         skew_at_s: float = 0,
         *,
         is_study: bool = False,
-    ) -> Outcome:
+    ) -> FunctionOutcome:
         """Run a call again as a check, in the process that imitates a sandbox.
 
         Each file that the call returns is moved to `make_path(name)`. The call's printed output is
-        dropped. Raises FunctionFailed in the same cases as `run`. `Check` explains `skew_at_s`.
-        With `is_study`, the call gets every file that any call of its function has missed.
+        dropped. Raises FunctionFailed in the same cases as `run`. `CheckRequest` explains
+        `skew_at_s`. With `is_study`, the call gets every file that any call of its function has
+        missed.
         """
         reads = call.reads
         for name in reads.sent:
@@ -232,7 +233,7 @@ class OwnWorker:
         # is worth it only before a seller is blamed.
         missed = tuple(call.program.missed) if is_study else call.program.first_missed
         earlier = (name for name in missed if Path(call.context.folder, name).is_file())
-        check = check_worker.Check(
+        check = check_worker.CheckRequest(
             str(paths[code]),
             arguments,
             links,
@@ -247,13 +248,13 @@ class OwnWorker:
             body, files = self._run_in_process(self._check_process, call, (check,), lambda _: None)
         except FunctionFailed as failed:
             if self._check_process.is_stopped:  # that says nothing about the function
-                raise Interrupted(failed.detail) from None
+                raise LocalRunInterrupted(failed.detail) from None
             raise
         moved = {file: shutil.move(file, make_path(file.name)) for file in set(files)}
-        return restore_value(Outcome(body, [Path(moved[file]) for file in files]))
+        return restore_value(FunctionOutcome(body, [Path(moved[file]) for file in files]))
 
     def _run_in_process(
-        self, process: _Process, call: Call, request: tuple[Any, ...], listen: Listen
+        self, process: _Process, call: FunctionCall, request: tuple[Any, ...], listen: Listen
     ) -> tuple[bytes, list[Path]]:
         with self._lock:
             self._running = call, process
@@ -263,7 +264,7 @@ class OwnWorker:
         except ProcessBroke as error:
             with self._lock:
                 if self._was_interrupted:
-                    raise Interrupted(error.detail) from None
+                    raise LocalRunInterrupted(error.detail) from None
             raise
         finally:
             with self._lock:
@@ -276,7 +277,7 @@ class OwnWorker:
         return reply
 
     def interrupt(
-        self, call: Call, may_end: Callable[[], bool] = lambda: True, *, kills: bool = False
+        self, call: FunctionCall, may_end: Callable[[], bool] = lambda: True, *, kills: bool = False
     ) -> bool:
         """Unwind or kill the run of `call`, which then raises Interrupted. Called from another
         thread. Returns False if no process is running that call, or `may_end` objects."""
@@ -311,5 +312,5 @@ class OwnWorker:
             process.close()
 
 
-def _list_protected(call: Call, shared: dict[str, str]) -> set[str]:
+def _list_protected(call: FunctionCall, shared: dict[str, str]) -> set[str]:
     return {*shared.values(), *(str(copy.original) for copy in call.copies.values())}

@@ -21,18 +21,18 @@ from typing import Any
 
 from econode.errors import Error
 from econode.formats.file_list import NamedFile
-from econode.functions.calls import Group
+from econode.functions.calls import VariableGroup
 from econode.functions.capture import shared_state, sources
-from econode.functions.capture.reach import Reach, is_code
+from econode.functions.capture.reach import PickleReach, is_code
 from econode.functions.pickling import (
     Global,
     Later,
     OrderingPickler,
-    Packer,
     Pickled,
     Pickler,
     Seen,
     Shared,
+    ValuePacker,
 )
 from econode.runtime import loading, own_modules
 from econode.runtime.own_modules import Place, Source
@@ -103,7 +103,7 @@ def _has_identity(value: Any) -> bool:
     return not is_definition and (hasattr(value, "__dict__") or hasattr(value, "__setitem__"))
 
 
-class OwnPacker(Packer):
+class OwnPacker(ValuePacker):
     """Pickles values for local workers. `store` saves bytes under a name, on this machine."""
 
     def __init__(
@@ -169,7 +169,7 @@ class _OwnOrderingPickler(_OwnPickler, OrderingPickler):
     pass
 
 
-class OwnReach(Reach):
+class OwnReach(PickleReach):
     """Finds the variables that a call can reach, in the script as in the user's other modules.
 
     It gives no warnings, since a worker has inherited the values that cannot be pickled.
@@ -184,7 +184,7 @@ class OwnReach(Reach):
         self.sources[MAIN] = Source(None, "", None)
         self._codes[MAIN] = frozenset()
 
-    def list_groups(self) -> tuple[Group, ...]:
+    def list_groups(self) -> tuple[VariableGroup, ...]:
         """Group the variables that share objects. Pickled separately, each would get copies."""
         if len(self._mutable) < 2:
             return ()
@@ -202,10 +202,10 @@ class OwnReach(Reach):
             groups.append((keys, ids))
         return tuple(self._pickle_group(keys, numbers) for keys, _ in groups if len(keys) > 1)
 
-    def _pickle_group(self, keys: list[object], numbers: dict[object, int]) -> Group:
+    def _pickle_group(self, keys: list[object], numbers: dict[object, int]) -> VariableGroup:
         pickled = self._pack_all([Global(self._mutable[key][0]) for key in keys])
         self.needs.paths |= pickled.paths
-        return Group(tuple(numbers[key] for key in keys), pickled.data)
+        return VariableGroup(tuple(numbers[key] for key in keys), pickled.data)
 
     def _note_pickle(self, key: object, value: Any, pickled: Pickled) -> None:
         if pickled.pickler is not None and (_has_identity(value) or type(value) is tuple):

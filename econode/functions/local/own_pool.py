@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from econode.formats.file_list import NamedFile
-from econode.functions.calls import Context, OwnCall
+from econode.functions.calls import CallContext, OwnCall
 from econode.functions.capture import script_source, shared_state
 from econode.functions.capture.offer_rules import OfferRules
 from econode.functions.local import own_worker, starters
@@ -90,7 +90,7 @@ class OwnPool:
             return self._packer.share(value)
 
     def bind(
-        self, function: Any, seen: Seen, context: Context, settings: Settings
+        self, function: Any, seen: Seen, context: CallContext, settings: Settings
     ) -> PreparedFunction:
         """Pickle a function in its current state.
 
@@ -169,7 +169,7 @@ class OwnPool:
             self.inherited_state.take(unguarded or ())
 
     def _make_starter(
-        self, first: PreparedFunction, seen: Seen, context: Context
+        self, first: PreparedFunction, seen: Seen, context: CallContext
     ) -> Callable[[], starters.Child]:
         initializer: Any = self.options.initializer
         settings = first.call.settings

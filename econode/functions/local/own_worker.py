@@ -22,7 +22,7 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 from econode import values
-from econode.functions.calls import Context, OwnCall
+from econode.functions.calls import CallContext, OwnCall
 from econode.functions.capture import modules
 from econode.functions.capture.offer_rules import OfferRules
 from econode.functions.local.own_globals import Globals
@@ -56,7 +56,7 @@ class WorkerSetup(NamedTuple):
     """
 
     first: OwnCall
-    context: Context
+    context: CallContext
     initializer: Callable[[], object] | None
     inherited: tuple[Variable, ...] | None
     definitions: tuple[str, ...]
@@ -75,7 +75,7 @@ class _Worker:
         self._home = LocalPathRules(
             modules.is_own, start.rules.is_offered, start.rules.is_replaceable
         )
-        self._context: Context | None = None
+        self._context: CallContext | None = None
         self._settings: Settings | None = None
         self._folder = ""
         self._globals = Globals()
@@ -85,7 +85,7 @@ class _Worker:
         every later call. None until the initializer has run."""
         self._definition_names: dict[int, str] = {}
 
-    def answer(self, call: OwnCall, context: Context | None, protected: set[str]) -> Reply:
+    def answer(self, call: OwnCall, context: CallContext | None, protected: set[str]) -> Reply:
         if self._initializer_notes is None:
             try:
                 self._set_up(call.uses_numpy)
@@ -149,7 +149,7 @@ class _Worker:
         self._folder = os.getcwd()
         self._initializer_notes = dict(SURROUNDINGS.notes)
 
-    def _apply_context(self, context: Context | None) -> None:
+    def _apply_context(self, context: CallContext | None) -> None:
         """Apply the program's changes to its folder, `sys.path` and environment.
 
         Unchanged parts are left alone, so that the initializer's changes last.
@@ -157,7 +157,7 @@ class _Worker:
         before = self._context
         self._context = context
         if context is not None and context is not before:
-            before = before or Context("", [], context.variables)
+            before = before or CallContext("", [], context.variables)
             for name in before.variables.keys() - context.variables.keys():
                 os.environ.pop(name, None)
             os.environ.update(context.variables.items() - before.variables.items())

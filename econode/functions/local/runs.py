@@ -10,13 +10,13 @@ from queue import SimpleQueue
 from typing import cast
 
 from econode.errors import Error, FunctionFailed
-from econode.functions.calls import Call, Outcome
-from econode.functions.local.own_machine import Interrupted, OwnWorker
+from econode.functions.calls import FunctionCall, FunctionOutcome
+from econode.functions.local.own_machine import LocalRunInterrupted, OwnWorker
 from econode.functions.results.endings import CallCompleter
 from econode.functions.results.variation import study
 from econode.functions.scheduling.actions import StartRun, StopRun
-from econode.functions.scheduling.events import Ended, RunEnded
-from econode.functions.scheduling.model import Run
+from econode.functions.scheduling.events import ItemEnded, RunEnded
+from econode.functions.scheduling.model import LocalRun
 from econode.functions.termination import start_thread
 from econode.runtime.output import Event
 
@@ -33,7 +33,7 @@ class _Running:
     has_returned: threading.Event = field(default_factory=threading.Event)
 
 
-def _is_authoritative(run: Run) -> bool:
+def _is_authoritative(run: LocalRun) -> bool:
     """Whether no seller's result replaces this run's, so that its prints can be shown at once."""
     is_required_check = run.check is not None and not run.check.is_spare
     return run.is_alone or (is_required_check and not run.is_imitation)
@@ -49,7 +49,7 @@ class OwnRuns:
         self,
         workers: Sequence[OwnWorker],
         endings: CallCompleter,
-        supply: Callable[[Call], None],
+        supply: Callable[[FunctionCall], None],
         tolerance: float = 0.0,
     ) -> None:
         self._tolerance = tolerance
@@ -59,8 +59,8 @@ class OwnRuns:
         self._endings = endings
         self._dispatcher = endings.dispatcher
         self._supply = supply
-        self._queue: SimpleQueue[Run | None] = SimpleQueue()
-        self._running: dict[Run, _Running] = {}
+        self._queue: SimpleQueue[LocalRun | None] = SimpleQueue()
+        self._running: dict[LocalRun, _Running] = {}
         self._is_killed = False
         self._dispatcher.on(StartRun, self._start)
         self._dispatcher.on(StopRun, self._stop_in_thread)
@@ -74,7 +74,7 @@ class OwnRuns:
     def _stop_in_thread(self, action: StopRun) -> None:
         start_thread(self.stop, action.run)
 
-    def stop(self, run: Run, may_stop: Callable[[], bool] = lambda: True) -> bool:
+    def stop(self, run: LocalRun, may_stop: Callable[[], bool] = lambda: True) -> bool:
         """Stop a run, and wait for its end. Returns False if it has, or will have, a result.
 
         `may_stop` is asked while the run's processes are frozen.
@@ -83,7 +83,7 @@ class OwnRuns:
         grace_s = run.began_s + _GRACE_SECONDS - time.monotonic()
         if running is None or _is_authoritative(run) or running.has_returned.wait(grace_s):
             return False
-        call = cast(Call, run.item)
+        call = cast(FunctionCall, run.item)
         while not running.worker.interrupt(call, may_stop):  # its process may still be starting
             if not may_stop() or running.has_returned.wait(_GRACE_SECONDS):
                 return False
@@ -118,8 +118,8 @@ class OwnRuns:
             self._run_and_report(run)
             del run  # else an idle worker would keep its last result alive
 
-    def _run_and_report(self, run: Run) -> None:
-        call = cast(Call, run.item)
+    def _run_and_report(self, run: LocalRun) -> None:
+        call = cast(FunctionCall, run.item)
         running = self._running[run]
         buffered_output: list[Event] = []
         outcome = self._run(
@@ -130,14 +130,14 @@ class OwnRuns:
         if outcome is not None and not run.is_imitation:
             self._endings.end(call, outcome, output=buffered_output)
         elif call.future.cancelled():
-            self._dispatcher.tell(Ended(call))
+            self._dispatcher.tell(ItemEnded(call))
         self._idle.append(self._running.pop(run).worker)
         self._dispatcher.tell(RunEnded(run, outcome))
 
     def _run(
-        self, run: Run, worker: OwnWorker, on_output: Callable[[Event], None] | None
-    ) -> Outcome | BaseException | None:
-        call = cast(Call, run.item)
+        self, run: LocalRun, worker: OwnWorker, on_output: Callable[[Event], None] | None
+    ) -> FunctionOutcome | BaseException | None:
+        call = cast(FunctionCall, run.item)
         try:
             if run.is_imitation:
                 self._supply(call)
@@ -153,7 +153,7 @@ class OwnRuns:
                     self._supply(call)
             outcome = worker.run(call, on_output, seeks_writes=run.check is not None)
             return replace(outcome, ended_ns=time.time_ns())
-        except Interrupted:
+        except LocalRunInterrupted:
             if self._is_killed and run.is_imitation:
                 return CancelledError()
             return None

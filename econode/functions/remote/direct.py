@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import cast
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import Error, NotRunning, Refused
 from econode.formats.direct_packs import (
     ALLOWANCE_MS_MIN,
@@ -18,40 +18,40 @@ from econode.formats.direct_packs import (
     MS_MAX,
     RUN_TERMS,
     SUBPROTOCOL,
-    Head,
+    PackHead,
     encode_input,
 )
 from econode.formats.pack_format import InvalidPack
-from econode.functions.calls import Call, Delivery
-from econode.functions.capture.offer import Offer
+from econode.functions.calls import FunctionCall, SellerResult
+from econode.functions.capture.offer import FileSupplier
 from econode.functions.dispatcher import Dispatcher
-from econode.functions.remote.line import Ending, Line
-from econode.functions.remote.market import Market
+from econode.functions.remote.line import PackEnding, PackLine
+from econode.functions.remote.market import TaskMarket
 from econode.functions.remote.packs import CallResponse, decode_responses
-from econode.functions.remote.partners import PATH, Partners
-from econode.functions.remote.purse import Purse
-from econode.functions.remote.runs import PackRequests, Request
+from econode.functions.remote.partners import PATH, PartnerUpdates
+from econode.functions.remote.purse import ExecutorPurse
+from econode.functions.remote.runs import PackRequest, PackRequests
 from econode.functions.remote.suspensions import PackProgress
-from econode.functions.results.cache import Cache
+from econode.functions.results.cache import ResultCache
 from econode.functions.scheduling.actions import CancelPack, SendPack
 from econode.functions.scheduling.events import (
-    Failed,
-    Fault,
     LineChanged,
+    PackFailed,
+    PackFault,
     Returned,
     TaskDelivered,
 )
-from econode.functions.scheduling.model import Pack
+from econode.functions.scheduling.model import DirectPack
 from econode.functions.scheduling.sending import PACK_BYTES
 from econode.functions.termination import start_thread
 from econode.tasks.feeder import is_unanswered
-from econode.tasks.record import InputLocation, JobRecord
+from econode.tasks.record import InputLocation, JobAttempt
 
 _CALL_BYTES_MAX = DIRECT_BYTES_MAX - 2 * PACK_BYTES
 _WATCH_SECONDS = 5.0
 """A job that has lasted this long follows the sellers even if it sends them nothing, so that it can
 say why they were idle."""
-_FAULTS = {"seller-failed": Fault.LEFT, "cancelled": Fault.CANCELLED}
+_FAULTS = {"seller-failed": PackFault.LEFT, "cancelled": PackFault.CANCELLED}
 _LOSS_WARNING_SECONDS = 5.0
 _RUN_PREFIX = "run-"
 """In the cache, a run is noted like a task with the id `run-SELLER-ID`."""
@@ -65,14 +65,14 @@ class DirectSender:
 
     def __init__(
         self,
-        caller: Caller,
-        market: Market,
+        caller: ApiCaller,
+        market: TaskMarket,
         dispatcher: Dispatcher,
-        purse: Purse,
-        record: JobRecord,
-        offer: Offer,
+        purse: ExecutorPurse,
+        record: JobAttempt,
+        offer: FileSupplier,
         is_enabled: bool,
-        cache: Cache | None = None,
+        cache: ResultCache | None = None,
     ) -> None:
         self._caller = caller
         self._market = market
@@ -81,11 +81,11 @@ class DirectSender:
         self._record = record
         self._offer = offer
         self._is_enabled = is_enabled
-        self.partners = Partners(caller, market, dispatcher)
+        self.partners = PartnerUpdates(caller, market, dispatcher)
         self._cache = cache
         self.runs = PackRequests()
-        self._requests: dict[Pack, Request] = {}
-        self._adopted: dict[Call, Request] = {}
+        self._requests: dict[DirectPack, PackRequest] = {}
+        self._adopted: dict[FunctionCall, PackRequest] = {}
         dispatcher.on(SendPack, self._start_sending)
         dispatcher.on(CancelPack, lambda action: self._cancel(action.pack))
 
@@ -147,7 +147,9 @@ class DirectSender:
             warning = f"calls are slow, since the node or a proxy refuses a WebSocket: {refused}"
             self._dispatcher.warn(warning)
         else:
-            self.runs.connect(Line(connection, self._dispatcher.on_fault, self._dispatcher.warn))
+            self.runs.connect(
+                PackLine(connection, self._dispatcher.on_fault, self._dispatcher.warn)
+            )
             self._dispatcher.tell(LineChanged(True))
 
     def cancel_all(self) -> None:
@@ -170,14 +172,14 @@ class DirectSender:
 
     # --- runs of an earlier program ---------------------------------------------------------------
 
-    def adopt(self, call: Call, location: InputLocation) -> bool:
+    def adopt(self, call: FunctionCall, location: InputLocation) -> bool:
         """Wait for the run that an earlier program began. Returns False if it opened a task."""
         if not location.task.startswith(_RUN_PREFIX):
             return False
         seller, _, run_id = location.task.removeprefix(_RUN_PREFIX).partition("-")
         self._record.order["name"] = self._record.order["name"] or call.program.name
         terms = RUN_TERMS.pack(bytes.fromhex(run_id), 0, True)
-        request = Request(seller, 0, terms, b"", partial(self._end_adopted, call, seller))
+        request = PackRequest(seller, 0, terms, b"", partial(self._end_adopted, call, seller))
         needs_checks = self._dispatcher.scheduler.state.policy.checks == "all"
         is_avoided = seller in self._market.terms.get("avoid", ())
         request.is_cancelled = needs_checks or is_avoided or not self._is_enabled
@@ -185,21 +187,21 @@ class DirectSender:
         self.runs.send(request)
         return True
 
-    def _cancel_adopted(self, call: Call) -> None:
+    def _cancel_adopted(self, call: FunctionCall) -> None:
         if request := self._adopted.get(call):
             self.runs.cancel(request)
 
-    def _end_adopted(self, call: Call, seller: str, ending: Ending) -> None:
+    def _end_adopted(self, call: FunctionCall, seller: str, ending: PackEnding) -> None:
         del self._adopted[call]
         answers = _decode_output(ending.output, 1, seller)
-        if isinstance(answers, list) and isinstance(answers[0], Delivery):
+        if isinstance(answers, list) and isinstance(answers[0], SellerResult):
             self._dispatcher.tell(TaskDelivered(seller, {call: answers[0]}, "", ending.billed_s))
         else:
             self._dispatcher.tell(Returned(call))
 
     # --- packs ------------------------------------------------------------------------------------
 
-    def complete_input(self, call: Call) -> None:
+    def complete_input(self, call: FunctionCall) -> None:
         """Complete a call's input, once for each attempt: its checks must get the same input."""
         with call.supplying:
             if call.supplied_attempt != (attempt := call.attempt):
@@ -208,7 +210,7 @@ class DirectSender:
                 call.supplied_attempt = attempt
 
     def _start_sending(self, action: SendPack) -> None:
-        if all(self._offer.needs_no_io(cast(Call, item)) for item in action.pack.items):
+        if all(self._offer.needs_no_io(cast(FunctionCall, item)) for item in action.pack.items):
             self._send(action)
         else:
             start_thread(self._send, action)
@@ -237,9 +239,9 @@ class DirectSender:
             if isinstance(error, Error) and is_unanswered(error):
                 self._handle_node_unreachable(progress)
             else:
-                self._dispatcher.tell(progress.end(Failed(Fault.UNFIT, str(error))))
+                self._dispatcher.tell(progress.end(PackFailed(PackFault.UNFIT, str(error))))
         except BaseException:  # a notebook may keep using the Executor after Ctrl-C
-            self._dispatcher.tell(progress.end(Failed(Fault.CANCELLED)))
+            self._dispatcher.tell(progress.end(PackFailed(PackFault.CANCELLED)))
             raise
 
     def _send_request(self, progress: PackProgress) -> None:
@@ -251,14 +253,14 @@ class DirectSender:
                 ALLOWANCE_MS_MIN, min(allowance_ms, self._count_remaining_ms(progress))
             )
             timeout_ms = max(timeout_ms, _to_ms(progress.billed_s))
-        head = Head(allowance_ms, timeout_ms, len(progress.calls), *self.partners.needs)
+        head = PackHead(allowance_ms, timeout_ms, len(progress.calls), *self.partners.needs)
         data = encode_input(
             head, [self._offer.make_input(call, seller.peer) for call in progress.calls]
         )
         if not self.is_connected:
             raise NotRunning("not-running", "the line to the node has closed")
         terms = self._register_durable_run(progress)
-        request = Request(
+        request = PackRequest(
             seller.peer, least_ms, terms, data, partial(self._handle_ending, progress)
         )
         self._requests[pack] = request
@@ -282,16 +284,16 @@ class DirectSender:
             self._cache.record_task(calls[0], InputLocation(task, 0, 1))
         return RUN_TERMS.pack(run_id, self._count_remaining_ms(progress), is_cached)
 
-    def _cancel(self, pack: Pack) -> None:
+    def _cancel(self, pack: DirectPack) -> None:
         if request := self._requests.get(pack):
             self.runs.cancel(request)
 
     def _handle_node_unreachable(self, progress: PackProgress) -> None:
         self._dispatcher.tell(LineChanged(False))
         self.partners.drop_all()
-        self._dispatcher.tell(progress.end(Failed(Fault.CANCELLED)))
+        self._dispatcher.tell(progress.end(PackFailed(PackFault.CANCELLED)))
 
-    def _handle_ending(self, progress: PackProgress, ending: Ending) -> None:
+    def _handle_ending(self, progress: PackProgress, ending: PackEnding) -> None:
         pack = progress.action.pack
         progress.add_bill(ending)
         del self._requests[pack]
@@ -324,9 +326,9 @@ def _to_ms(seconds: float) -> int:
     return int(min(1_000 * seconds, MS_MAX))
 
 
-def _explain_loss(answers: list[CallResponse] | Failed) -> str:
-    if isinstance(answers, Failed):
-        if answers.fault in (Fault.LEFT, Fault.REFUSED):
+def _explain_loss(answers: list[CallResponse] | PackFailed) -> str:
+    if isinstance(answers, PackFailed):
+        if answers.fault in (PackFault.LEFT, PackFault.REFUSED):
             return answers.detail
         return ""
     return "" if any(answers) else "its owner needed the machine"
@@ -334,10 +336,10 @@ def _explain_loss(answers: list[CallResponse] | Failed) -> str:
 
 def _decode_output(
     output: memoryview | Error, count: int, seller: str
-) -> list[CallResponse] | Failed:
+) -> list[CallResponse] | PackFailed:
     if isinstance(output, Error):
-        return Failed(_FAULTS.get(output.type, Fault.REFUSED), output.detail)
+        return PackFailed(_FAULTS.get(output.type, PackFault.REFUSED), output.detail)
     try:
         return decode_responses(output, count, seller)
     except InvalidPack as error:
-        return Failed(Fault.GARBLED, str(error))
+        return PackFailed(PackFault.GARBLED, str(error))

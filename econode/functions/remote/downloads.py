@@ -10,12 +10,12 @@ from collections import Counter, deque
 from collections.abc import Callable
 from pathlib import Path
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.files import try_fetch
 from econode.client.transport import finish
 from econode.errors import Error
 from econode.formats.file_list import NamedFile
-from econode.functions.calls import Delivery, Outcome
+from econode.functions.calls import FunctionOutcome, SellerResult
 from econode.functions.results.endings import CallCompleter
 from econode.functions.results.large_values import restore_value
 from econode.functions.scheduling.events import SellerBanned
@@ -43,7 +43,7 @@ AWAY_SECONDS_MAX = 3_600.0
 depend on sellers."""
 _UNAVAILABLE = "file-unavailable"
 
-OnDone = Callable[[Outcome | Exception], None]
+OnDone = Callable[[FunctionOutcome | Exception], None]
 IsNeeded = Callable[[], bool]
 
 
@@ -58,16 +58,16 @@ def is_withheld(error: Exception) -> bool:
 class Downloads:
     """Downloads results' files, and has the sellers banned whose files do not arrive."""
 
-    def __init__(self, caller: Caller, endings: CallCompleter) -> None:
+    def __init__(self, caller: ApiCaller, endings: CallCompleter) -> None:
         self._caller = caller
         self._endings = endings
         self._lock = threading.Lock()
-        self._waiting: dict[str, deque[tuple[Delivery, IsNeeded, OnDone]]] = {}
+        self._waiting: dict[str, deque[tuple[SellerResult, IsNeeded, OnDone]]] = {}
         self._thread_counts = Counter[str]()
         self._outage_s: dict[str, float] = {}
         """The length of each seller's present outage, so that queued results do not wait anew."""
 
-    def fetch(self, result: Delivery, is_needed: IsNeeded, on_done: OnDone) -> None:
+    def fetch(self, result: SellerResult, is_needed: IsNeeded, on_done: OnDone) -> None:
         """Download a result's files. `on_done` gets the outcome or the error, maybe in another
         thread. It is not called if the files cease to be needed before they have arrived."""
         if not result.files:
@@ -88,13 +88,15 @@ class Downloads:
                 download = self._waiting[seller].popleft()
             self._fetch_files(*download)
 
-    def _fetch_files(self, result: Delivery, is_needed: IsNeeded, on_done: OnDone) -> None:
+    def _fetch_files(self, result: SellerResult, is_needed: IsNeeded, on_done: OnDone) -> None:
         paths: list[Path] = []
         try:
             is_complete = all(
                 self._download(is_needed, result, file, paths) for file in result.files
             )
-            outcome = Outcome(result.body, paths, result.checks, result.task, result.executor)
+            outcome = FunctionOutcome(
+                result.body, paths, result.checks, result.task, result.executor
+            )
             if is_complete:
                 outcome = restore_value(outcome)
         except Exception as error:  # a future that never ends would hang its program
@@ -108,7 +110,7 @@ class Downloads:
             self._endings.delete_downloads(paths)
 
     def _download(
-        self, is_needed: IsNeeded, result: Delivery, file: NamedFile, paths: list[Path]
+        self, is_needed: IsNeeded, result: SellerResult, file: NamedFile, paths: list[Path]
     ) -> bool:
         """Download a file, and append its local path to `paths`. Returns False if it is no longer
         needed."""
@@ -143,7 +145,7 @@ class Downloads:
                 raise Error(_UNAVAILABLE, f"{file.name!r} did not come in {waited_s:.0f} s")
         return False
 
-    def _poll(self, result: Delivery, file: NamedFile) -> tuple[bool, bool]:
+    def _poll(self, result: SellerResult, file: NamedFile) -> tuple[bool, bool]:
         """Have the node fetch a file. Returns whether the file is whole, and whether the seller of
         a direct call is unreachable."""
         if result.task:

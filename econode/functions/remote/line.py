@@ -29,7 +29,7 @@ from econode.functions.termination import start_thread
 _MESSAGE_BYTES = 64 * 1024
 
 
-class Ending(NamedTuple):
+class PackEnding(NamedTuple):
     """How a pack ended: its output or error, and its bill. `price` is in millionths of a credit."""
 
     output: memoryview | Error
@@ -38,13 +38,13 @@ class Ending(NamedTuple):
     allowance_s: float = 0.0
 
 
-OnEnding = Callable[[Ending], None]
+OnEnding = Callable[[PackEnding], None]
 
 
-class Line:
+class PackLine:
     """Sends packs from any thread, without blocking.
 
-    A reader thread calls each pack's callback with its `Ending` exactly once, even if the
+    A reader thread calls each pack's callback with its `PackEnding` exactly once, even if the
     connection breaks. `on_fault` gets any exception from that thread.
     """
 
@@ -103,7 +103,7 @@ class Line:
             self._callbacks = {}
             self._socket.close()
         for on_ending in lost.values():
-            on_ending(Ending(NotRunning("not-running", "the connection to the node was lost")))
+            on_ending(PackEnding(NotRunning("not-running", "the connection to the node was lost")))
 
     def _read(self) -> None:
         frames = FrameParser()
@@ -118,10 +118,10 @@ class Line:
             self._callbacks.pop(number)(_decode_ending(kind, body))
 
 
-def _decode_ending(kind: bytes, body: memoryview) -> Ending:
+def _decode_ending(kind: bytes, body: memoryview) -> PackEnding:
     price, billed_ms, allowance_ms = BILL.unpack_from(body)
     output: memoryview | Error = body[BILL.size :]
     if kind != DONE:
         problem = json.loads(bytes(body[BILL.size :]))
         output = Error(problem["type"], problem["detail"], remedy=problem.get("remedy", ""))
-    return Ending(output, price, billed_ms / 1_000, allowance_ms / 1_000)
+    return PackEnding(output, price, billed_ms / 1_000, allowance_ms / 1_000)

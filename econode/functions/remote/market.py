@@ -16,7 +16,7 @@ from contextlib import suppress
 from copy import copy
 from typing import Any, NamedTuple
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.committee_watch import UNREACHABLE_CODES
 from econode.errors import MORE_CREDITS, Error, NoAnswer, NotRunning, Refused
 from econode.functions.progress import warn
@@ -74,11 +74,11 @@ class _Offer(NamedTuple):
     sellers: list[str]
 
 
-class Market:
+class TaskMarket:
     """Finds sellers for tasks with these `terms`. `may_sample` says that checking a sample of the
     results is enough, which allows buying from a lone seller."""
 
-    def __init__(self, caller: Caller, terms: Terms, *, may_sample: bool = True) -> None:
+    def __init__(self, caller: ApiCaller, terms: Terms, *, may_sample: bool = True) -> None:
         self._caller = caller
         self._terms = terms
         self._may_sample = may_sample
@@ -102,7 +102,7 @@ class Market:
         """The version of `native` that runs this Python's pickles on `machine`."""
         return self._name(CAPABILITY)
 
-    def without(self, sellers: Sequence[str]) -> "Market | None":
+    def without(self, sellers: Sequence[str]) -> "TaskMarket | None":
         """A copy of this market that avoids `sellers`; None if a task cannot avoid that many."""
         other = copy(self)
         avoid = list(dict.fromkeys([*self._terms.get("avoid", ()), *sellers]))
@@ -386,7 +386,7 @@ def is_for_lone_seller(capability: str) -> bool:
     return capability.startswith(f"{ACCEPTED_CAPABILITY}@")
 
 
-async def _list_offers(caller: Caller) -> list[_Offer]:
+async def _list_offers(caller: ApiCaller) -> list[_Offer]:
     """The offers of `native`, for the versions of Python on which Econode runs."""
     offers = list[_Offer]()
     params = dict[str, str]()

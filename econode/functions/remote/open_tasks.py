@@ -5,7 +5,7 @@ buyer's own machine races the sellers, so a task is needless, and is cancelled, 
 have finished elsewhere. A checker is a second node that runs the task again. A lone seller has no
 checker, and is paid when the buyer accepts its result.
 
-`Purse` adds up the tasks' cost, and `Intake` passes their results on to the calls' futures.
+`ExecutorPurse` adds up the tasks' cost, and `Intake` passes their results on to the calls' futures.
 """
 
 import threading
@@ -15,19 +15,19 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.transport import finish
 from econode.errors import Error, Refused, TaskFailed
 from econode.formats import failure_codes
 from econode.formats.file_list import InvalidFileList, decode_with_files
-from econode.functions.calls import Call, Delivery
+from econode.functions.calls import FunctionCall, SellerResult
 from econode.functions.progress import Warner
-from econode.functions.remote.purse import Purse
-from econode.functions.remote.watcher import Watcher
+from econode.functions.remote.purse import ExecutorPurse
+from econode.functions.remote.watcher import TaskWatcher
 from econode.functions.results.intake import Intake
 from econode.functions.scheduling.events import Cause, Returned, SellerBanned
 from econode.outcomes import OpenTask, Result
-from econode.tasks.feeder import Item, Parcel, is_unanswered
+from econode.tasks.feeder import BatchItem, TaskInputs, is_unanswered
 from econode.tasks.record import InputLocation
 from econode.work import FINAL_STATES
 
@@ -64,16 +64,16 @@ class _TrackedTask:
         return all(call.future.done() for call in calls if call)
 
 
-class OpenTasks:
+class ExecutorTasks:
     """The Executor's open tasks. Use this object from one thread. Its methods raise Error only if
     the node is unreachable."""
 
-    def __init__(self, caller: Caller, intake: Intake, purse: Purse) -> None:
+    def __init__(self, caller: ApiCaller, intake: Intake, purse: ExecutorPurse) -> None:
         self._caller = caller
         self._intake = intake
         self._purse = purse
         self._dispatcher = intake.endings.dispatcher
-        self.watcher = Watcher(caller, self._dispatcher.changed)
+        self.watcher = TaskWatcher(caller, self._dispatcher.changed)
         self._open: dict[str, _TrackedTask] = {}
         self._to_poll: set[str] = set()
         self._warn = Warner()
@@ -81,7 +81,7 @@ class OpenTasks:
     def __len__(self) -> int:
         return len(self._open)
 
-    def add(self, parcel: Parcel[Any], on_end: OnEnd, needs_checker: bool) -> None:
+    def add(self, parcel: TaskInputs[Any], on_end: OnEnd, needs_checker: bool) -> None:
         opened = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
         self._open[parcel.task] = _TrackedTask(opened, on_end, needs_checker)
         self.watcher.add(parcel.task, parcel.position or 0, parcel.committee)
@@ -100,7 +100,7 @@ class OpenTasks:
         for tracked in self._open.values():
             if tracked.on_end and tracked.needs_checker and tracked.opened_s > oldest_s:
                 items: Sequence[Any] = tracked.task.inputs
-                tracked.task.inputs = [Item(item.number, b"", b"") for item in items]
+                tracked.task.inputs = [BatchItem(item.number, b"", b"") for item in items]
                 tracked.needs_checker = False
                 tracked.is_given_up = True
                 has_given_up = True
@@ -119,18 +119,18 @@ class OpenTasks:
         """Poll every task: the node was unreachable, and their events may have been missed."""
         self._to_poll.update(self._open)
 
-    def adopt(self, call: Call, location: InputLocation) -> None:
+    def adopt(self, call: FunctionCall, location: InputLocation) -> None:
         """Follow the task that an earlier program opened for the call."""
         task, number, count = location
         if task not in self._open:
-            opened = OpenTask(task, [Item(index, b"", b"") for index in range(count)])
+            opened = OpenTask(task, [BatchItem(index, b"", b"") for index in range(count)])
             self._open[task] = _TrackedTask(opened, None, needs_checker=False)
             self.watcher.start_polling(task)
         inputs: Any = self._open[task].task.inputs
         if inputs[number].given:  # an identical call has already adopted that input
             self._dispatcher.tell(Returned(call))
         else:
-            inputs[number] = Item(number, call, call.data)
+            inputs[number] = BatchItem(number, call, call.data)
         self._to_poll.add(task)
 
     def drop_adopted(self) -> None:
@@ -243,7 +243,9 @@ class OpenTasks:
         ]
         self._intake.take(results, seconds)
 
-    def _requeue_if_lost(self, tracked: _TrackedTask, call: Call, outcome: Result | Error) -> bool:
+    def _requeue_if_lost(
+        self, tracked: _TrackedTask, call: FunctionCall, outcome: Result | Error
+    ) -> bool:
         """Report a call whose seller left or whose result is gone. Returns whether it is one."""
         if isinstance(outcome, Refused) and outcome.type == "not-found":
             self._dispatcher.tell(Returned(call, Cause.LOST, outcome))
@@ -284,11 +286,13 @@ class OpenTasks:
         del self._open[task]
 
 
-def _decode_outcome(outcome: Result | Error) -> Delivery | Error:
+def _decode_outcome(outcome: Result | Error) -> SellerResult | Error:
     if isinstance(outcome, Error):
         return outcome
     try:
-        return Delivery(*decode_with_files(outcome), outcome.checks, outcome.task, outcome.executor)
+        return SellerResult(
+            *decode_with_files(outcome), outcome.checks, outcome.task, outcome.executor
+        )
     except InvalidFileList as error:
         detail = f"its result cannot be read: {error}"
         return TaskFailed(outcome.task, detail, failure_codes.INVALID_RESULT)

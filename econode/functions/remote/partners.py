@@ -6,22 +6,22 @@ The node supplies the list. Calls go to a partner in batches, called packs.
 import time
 from typing import Any
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import Refused
 from econode.functions.dispatcher import Dispatcher
-from econode.functions.remote.market import Market
+from econode.functions.remote.market import TaskMarket
 from econode.functions.remote.sellers import REFRESH_SECONDS
-from econode.functions.scheduling.events import Quote, SellersListed
+from econode.functions.scheduling.events import ListedSeller, SellersListed
 from econode.tasks.feeder import is_unanswered
 
 PATH = "/v1/functions/sellers"
 
 
-class Partners:
+class PartnerUpdates:
     """Passes the node's list to the scheduler. `has_available` says whether any takes direct
     calls."""
 
-    def __init__(self, caller: Caller, market: Market, dispatcher: Dispatcher) -> None:
+    def __init__(self, caller: ApiCaller, market: TaskMarket, dispatcher: Dispatcher) -> None:
         self._caller = caller
         self._market = market
         self._dispatcher = dispatcher
@@ -75,7 +75,7 @@ class Partners:
 
     def _apply_listing(self, response: Any, avoided: Any) -> None:
         quotes = [
-            Quote(
+            ListedSeller(
                 seller["peer"],
                 seller["slots"],
                 seller["rate"],

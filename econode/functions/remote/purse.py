@@ -12,7 +12,7 @@ from math import ceil
 from econode.formats.direct_packs import MICRO
 
 
-class Purse:
+class ExecutorPurse:
     """The credits that one Executor has spent, and has reserved for its open tasks."""
 
     def __init__(self) -> None:

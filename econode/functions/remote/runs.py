@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from functools import partial
 
 from econode.errors import Error, NotRunning
-from econode.functions.remote.line import Ending, Line, OnEnding
+from econode.functions.remote.line import OnEnding, PackEnding, PackLine
 
-_CANCELLED = Ending(Error("cancelled", "the pack was cancelled"))
+_CANCELLED = PackEnding(Error("cancelled", "the pack was cancelled"))
 
 
 @dataclass(slots=True, eq=False)
-class Request:
+class PackRequest:
     """A pack as it is sent. `terms` are those of a durable run, or empty."""
 
     seller: str
@@ -24,7 +24,7 @@ class Request:
     terms: bytes
     data: bytes
     on_ending: OnEnding
-    line: Line | None = None
+    line: PackLine | None = None
     number: int = 0
     has_ended: bool = False
     is_cancelled: bool = False
@@ -35,8 +35,8 @@ class PackRequests:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._line: Line | None = None
-        self._unsent: list[Request] = []
+        self._line: PackLine | None = None
+        self._unsent: list[PackRequest] = []
         self._is_closed = False
 
     @property
@@ -47,7 +47,7 @@ class PackRequests:
     def needs_line(self) -> bool:
         return bool(self._unsent)
 
-    def connect(self, line: Line) -> None:
+    def connect(self, line: PackLine) -> None:
         with self._lock:
             self._line = line
             unsent = self._unsent
@@ -55,7 +55,7 @@ class PackRequests:
         for request in unsent:
             self.send(request)
 
-    def send(self, request: Request) -> None:
+    def send(self, request: PackRequest) -> None:
         with self._lock:
             if self._try_send(request):
                 return
@@ -65,7 +65,7 @@ class PackRequests:
                     return
         self._end(request, _CANCELLED)
 
-    def _try_send(self, request: Request) -> bool:
+    def _try_send(self, request: PackRequest) -> bool:
         request.line = None
         if (line := self._line) is None or self._is_closed:
             return False
@@ -80,7 +80,7 @@ class PackRequests:
             line.cancel(number)
         return True
 
-    def cancel(self, request: Request) -> None:
+    def cancel(self, request: PackRequest) -> None:
         """Cancel a request. Without a line it ends at once, and the node learns of it later."""
         with self._lock:
             if request.is_cancelled:
@@ -103,13 +103,13 @@ class PackRequests:
                 self._line.close()
         self.give_up_unsent()
 
-    def _on_ending(self, request: Request, ending: Ending) -> None:
+    def _on_ending(self, request: PackRequest, ending: PackEnding) -> None:
         if isinstance(ending.output, NotRunning) and request.terms:
             self.send(request)
         else:
             self._end(request, ending)
 
-    def _end(self, request: Request, ending: Ending) -> None:
+    def _end(self, request: PackRequest, ending: PackEnding) -> None:
         with self._lock:
             had_ended = request.has_ended
             request.has_ended = True

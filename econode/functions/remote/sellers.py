@@ -1,8 +1,8 @@
 """Follows the sellers that come and go during an Executor's job.
 
-`Market` asks the node which sellers are present, and derives a `PurchaseMethod` to buy tasks: the
-capability (kind of task) and the terms. This module caches the answer, and decides how long calls
-wait for sellers or a committee that have gone offline.
+`TaskMarket` asks the node which sellers are present, and derives a `PurchaseMethod` to buy tasks:
+the capability (kind of task) and the terms. This module caches the answer, and decides how long
+calls wait for sellers or a committee that have gone offline.
 """
 
 import time
@@ -13,9 +13,9 @@ from econode.functions.remote.downloads import AWAY_SECONDS_MAX
 from econode.functions.remote.market import (
     COMMITTEE_AWAY,
     NO_SELLER,
-    Market,
     NeedsSecondSeller,
     PurchaseMethod,
+    TaskMarket,
     is_for_lone_seller,
 )
 from econode.tasks.feeder import is_unanswered
@@ -37,7 +37,7 @@ def is_absence(error: Error) -> bool:
 class PurchaseMethodCache:
     """Caches the current way to buy tasks (capability and terms), or the error that prevents it."""
 
-    def __init__(self, market: Market) -> None:
+    def __init__(self, market: TaskMarket) -> None:
         self._market = market
         self._next_refresh_s = 0.0
         self._banned_count = 0

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from econode.formats.direct_packs import MICRO
-from econode.functions.calls import Call
-from econode.functions.remote.line import Ending
+from econode.functions.calls import FunctionCall
+from econode.functions.remote.line import PackEnding
 from econode.functions.remote.packs import CallResponse, find_awaited_file
 from econode.functions.scheduling.actions import SendPack
-from econode.functions.scheduling.events import Failed, PackEnded
+from econode.functions.scheduling.events import PackEnded, PackFailed
 
 _PACK_SECONDS_MAX = 2.0
 """After this time only the suspended call goes on, and the others are free for other machines."""
@@ -23,19 +23,19 @@ class PackProgress:
     """The answers and the bill of one pack, accumulated over its requests."""
 
     action: SendPack
-    calls: list[Call] = field(init=False)
+    calls: list[FunctionCall] = field(init=False)
     """The calls of the current request."""
     billed_s: float = 0.0
     _price: int = 0
     _allowance_s: float = 0.0
     _answers: list[CallResponse] = field(default_factory=list)
-    _awaited: set[tuple[Call, str]] = field(default_factory=set)
+    _awaited: set[tuple[FunctionCall, str]] = field(default_factory=set)
     _began_s: float = field(default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
-        self.calls = cast(list[Call], self.action.pack.items)
+        self.calls = cast(list[FunctionCall], self.action.pack.items)
 
-    def add_bill(self, ending: Ending) -> None:
+    def add_bill(self, ending: PackEnding) -> None:
         self._allowance_s = self.billed_s + ending.allowance_s
         self.billed_s += ending.billed_s
         self._price += ending.price
@@ -56,14 +56,14 @@ class PackProgress:
         self._awaited.add((self.calls[0], name))
         return name, answers[last_run]
 
-    def end(self, last_answers: list[CallResponse] | Failed) -> PackEnded:
+    def end(self, last_answers: list[CallResponse] | PackFailed) -> PackEnded:
         """The event for the whole pack, given the answers to the current request."""
         pack = self.action.pack
         bill = self._price / MICRO, self.billed_s, self._allowance_s
-        if isinstance(last_answers, Failed) and not self._answers:
+        if isinstance(last_answers, PackFailed) and not self._answers:
             return PackEnded(pack, last_answers, *bill)
         answers = self._answers + (
-            [last_answers] if isinstance(last_answers, Failed) else last_answers
+            [last_answers] if isinstance(last_answers, PackFailed) else last_answers
         )
         unanswered = len(pack.items) - len(answers)
         return PackEnded(pack, answers + [None] * unanswered, *bill)

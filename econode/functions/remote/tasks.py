@@ -18,34 +18,34 @@ from math import inf
 from typing import Any, cast
 
 from econode import work
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.errors import Error
 from econode.functions import explaining
-from econode.functions.calls import Call, Program
+from econode.functions.calls import FunctionCall, PickledFunction
 from econode.functions.dispatcher import Dispatcher
 from econode.functions.progress import Warner, show_line
 from econode.functions.remote.direct import DirectSender
 from econode.functions.remote.downloads import AWAY_SECONDS_MAX
 from econode.functions.remote.market import (
     COMMITTEE_AWAY,
-    Market,
     PurchaseMethod,
+    TaskMarket,
     is_for_lone_seller,
 )
-from econode.functions.remote.open_tasks import OpenTasks
-from econode.functions.remote.purse import Purse
+from econode.functions.remote.open_tasks import ExecutorTasks
+from econode.functions.remote.purse import ExecutorPurse
 from econode.functions.remote.sellers import REFRESH_SECONDS, PurchaseMethodCache, is_absence
-from econode.functions.remote.traffic import Traffic
+from econode.functions.remote.traffic import FileTraffic
 from econode.functions.results.intake import Intake
 from econode.functions.scheduling.events import Cause, Returned, TasksRefused, WaitingFailed
-from econode.functions.scheduling.model import Stage
+from econode.functions.scheduling.model import ItemStage
 from econode.functions.scheduling.roster import REFUSED_SECONDS
 from econode.functions.scheduling.scheduler import TaskAdvice
 from econode.outcomes import OpenTask
 from econode.tasks.driver import CREDITS_RETRY_S
-from econode.tasks.feeder import Feeder, Parcel, is_unanswered
-from econode.tasks.record import InputLocation, JobRecord
-from econode.tasks.scheduler import Capacity, Pace, Scheduler
+from econode.tasks.feeder import Feeder, TaskInputs, is_unanswered
+from econode.tasks.record import InputLocation, JobAttempt
+from econode.tasks.scheduler import SchedulingOptions, TaskAllowance, TaskScheduler
 
 FIRST_TASKS = 4
 """The number of tasks that are opened before the node has reported the sellers' capacity."""
@@ -66,14 +66,17 @@ class _Lane:
     """
 
     def __init__(
-        self, dispatcher: Dispatcher, program: Program, supply: Callable[[Call], None]
+        self,
+        dispatcher: Dispatcher,
+        program: PickledFunction,
+        supply: Callable[[FunctionCall], None],
     ) -> None:
         self._dispatcher = dispatcher
         self.program = program
         self._supply = supply
-        self.pending_calls: dict[Call, None] = {}
+        self.pending_calls: dict[FunctionCall, None] = {}
         """The calls that were taken from the scheduler, and are in no open task."""
-        self.scheduler = Scheduler(Pace())
+        self.scheduler = TaskScheduler(SchedulingOptions())
         self.allowed = 0
         self.paused_until_s = 0.0
         self.refused_since_s = inf
@@ -82,10 +85,10 @@ class _Lane:
         self.order: tuple[str, work.Terms] = "", {}
         """The capability and the terms of the feeder."""
 
-    def __iter__(self) -> Iterator[Call]:
+    def __iter__(self) -> Iterator[FunctionCall]:
         return self
 
-    def __next__(self) -> Call:
+    def __next__(self) -> FunctionCall:
         if self.allowed < 1 or (call := self._dispatcher.take_for_task(self.program)) is None:
             raise StopIteration
         self.allowed -= 1
@@ -138,20 +141,20 @@ class TaskRunner:
 
     def __init__(
         self,
-        caller: Caller,
-        market: Market,
+        caller: ApiCaller,
+        market: TaskMarket,
         intake: Intake,
-        purse: Purse,
+        purse: ExecutorPurse,
         direct: DirectSender,
-        record: JobRecord,
+        record: JobAttempt,
         count: Callable[[], dict[str, Any]],
-        traffic: Traffic | None = None,
+        traffic: FileTraffic | None = None,
     ) -> None:
         self._caller = caller
         self._purse = purse
         self._direct = direct
         self._endings = intake.endings
-        self._tasks = OpenTasks(caller, intake, purse)
+        self._tasks = ExecutorTasks(caller, intake, purse)
         self._dispatcher = intake.endings.dispatcher
         self._supply = direct.complete_input
         self._warn = Warner()
@@ -163,8 +166,8 @@ class TaskRunner:
         self._traffic = traffic
         self._record = record
         self._count_calls = count
-        self._lanes: dict[Program, _Lane] = {}
-        self._adopted: list[tuple[Call, InputLocation]] = []
+        self._lanes: dict[PickledFunction, _Lane] = {}
+        self._adopted: list[tuple[FunctionCall, InputLocation]] = []
         self._slots = FIRST_TASKS
         self._unreachable_since_s = inf
         self._has_ended = threading.Event()
@@ -174,7 +177,7 @@ class TaskRunner:
     def warn_working_alone(self, error: Error) -> None:
         self._warn(f"this machine works alone for now: {error}", "alone")
 
-    def adopt(self, call: Call, location: InputLocation) -> None:
+    def adopt(self, call: FunctionCall, location: InputLocation) -> None:
         """Follow the task that an earlier run of the user's program opened for the call. Called
         from another thread."""
         if self._direct.adopt(call, location):
@@ -247,11 +250,11 @@ class TaskRunner:
         with self._dispatcher.changed:
             return self._dispatcher.scheduler.list_banned()
 
-    def _get_task_advice(self, program: Program) -> TaskAdvice:
+    def _get_task_advice(self, program: PickledFunction) -> TaskAdvice:
         with self._dispatcher.changed:
             return self._dispatcher.scheduler.advise_tasks(program)
 
-    def _fall_back_to_direct(self, program: Program) -> bool:
+    def _fall_back_to_direct(self, program: PickledFunction) -> bool:
         """Report that no task can be opened. Returns whether a seller takes the calls directly."""
         self._dispatcher.tell(TasksRefused(program))
         return bool(self._get_task_advice(program).serving)
@@ -270,7 +273,7 @@ class TaskRunner:
         self._unreachable_since_s = min(self._unreachable_since_s, time.monotonic())
         if time.monotonic() >= self._unreachable_since_s + AWAY_SECONDS_MAX:
             self._direct.runs.give_up_unsent()
-            for call in self._dispatcher.list_calls(Stage.IN_TASK):
+            for call in self._dispatcher.list_calls(ItemStage.IN_TASK):
                 self._dispatcher.tell(Returned(call, Cause.FAILED, error))
             for program in self._dispatcher.list_programs():
                 self._fail_waiting(program, error)
@@ -360,7 +363,7 @@ class TaskRunner:
         depth = 1.5 if is_for_lone_seller(lane.capability) else 1
         first = FIRST_TASKS if scheduler.timing_samples else self._slots
         scheduler.share(
-            Pace(initial_tasks=first, measure_timeout_s=0, tasks_per_slot=depth),
+            SchedulingOptions(initial_tasks=first, measure_timeout_s=0, tasks_per_slot=depth),
             self._tasks.count_awaited(),
         )
         return scheduler.find_capacity() is not None
@@ -369,7 +372,7 @@ class TaskRunner:
         """Open further tasks for the lane's calls. Returns whether there was progress."""
         try:
             is_repeated = lane.has_unanswered_request
-            capacity = Capacity(1) if is_repeated else await self._prepare(lane)
+            capacity = TaskAllowance(1) if is_repeated else await self._prepare(lane)
             if capacity is None or (feeder := lane.feeder) is None:
                 return False
             feeder.resume_reading()
@@ -390,7 +393,7 @@ class TaskRunner:
             lane.paused_until_s = time.monotonic() + CREDITS_RETRY_S
         return parcels is not None
 
-    async def _prepare(self, lane: _Lane) -> Capacity | None:
+    async def _prepare(self, lane: _Lane) -> TaskAllowance | None:
         """Give the lane a feeder, and return how many tasks it may open now, or None if none."""
         program = lane.program
         if not all(call.needs_run for call in lane.pending_calls):
@@ -433,7 +436,7 @@ class TaskRunner:
         lane.allowed = (available + 1) // 2 if program.runs_here or advice.serving else available
         if advice.tasks_max is not None:
             free = advice.tasks_max - lane.scheduler.tasks
-            return Capacity(free) if free > 0 else None
+            return TaskAllowance(free) if free > 0 else None
         capacity = await lane.feeder.find_capacity(available + len(lane.pending_calls))
         self._slots = max(FIRST_TASKS, lane.scheduler.advice.slots or self._slots)
         return capacity
@@ -471,7 +474,7 @@ class TaskRunner:
         else:
             self._fail_waiting(lane.program, error)
 
-    def _warn_of_absence(self, program: Program, error: Error) -> None:
+    def _warn_of_absence(self, program: PickledFunction, error: Error) -> None:
         awaited = "the committee" if error.type == COMMITTEE_AWAY else "a seller"
         if error.type == COMMITTEE_AWAY and (missing := self._direct.partners.missing):
             sellers = "; ".join(f"seller {peer}: {note}" for peer, note in missing.items())
@@ -484,7 +487,9 @@ class TaskRunner:
             self._waits = f"calls wait for {awaited}: {error}"
             self._warn(self._waits, "waiting")
 
-    def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], response: Any) -> None:
+    def _note_opened(
+        self, lane: _Lane, parcels: list[TaskInputs[FunctionCall]], response: Any
+    ) -> None:
         opened = [parcel for parcel in parcels if parcel.fault is None]
         cache = self._endings.cache
         if opened:
@@ -533,5 +538,5 @@ class TaskRunner:
             lane.paused_until_s = time.monotonic() + REFUSED_SECONDS
             self.warn_working_alone(error)
 
-    def _fail_waiting(self, program: Program, error: Error) -> None:
+    def _fail_waiting(self, program: PickledFunction, error: Error) -> None:
         self._dispatcher.tell(WaitingFailed(program, error))

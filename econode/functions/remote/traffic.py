@@ -2,19 +2,19 @@
 
 import time
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 
 _POLL_SECONDS = 1.0
 _MEGABYTE = 1_000_000
 
 
-class Traffic:
+class FileTraffic:
     """Counts all bytes of files that the node sends and receives, from the first `poll` on.
 
     The bar cannot show how many bytes remain, since sellers also fetch files from each other.
     """
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: ApiCaller) -> None:
         self._caller = caller
         self._polled_s = -_POLL_SECONDS
         self._last_counts: dict[str, int] = {}

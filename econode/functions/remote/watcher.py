@@ -1,6 +1,6 @@
 """Watches an Executor's open tasks in background threads, and wakes the thread that handles them.
 
-Each thread runs a `Follower`, which reads the task events of one committee.
+Each thread runs a `TaskFollower`, which reads the task events of one committee.
 
 A committee is a group of nodes that auctions tasks, and records their events in its log.
 """
@@ -10,10 +10,10 @@ import time
 from collections.abc import Iterator
 from contextlib import aclosing, contextmanager
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.transport import finish
 from econode.outcomes import OpenTask
-from econode.tasks.follower import Follower
+from econode.tasks.follower import TaskFollower
 
 _POLL_SECONDS = 2.0
 
@@ -22,14 +22,14 @@ class _Idle(Exception):
     """Raised inside a follower's thread to end it once it has no tasks left."""
 
 
-class Watcher:
+class TaskWatcher:
     """Collects the ids of tasks that may have ended, and notifies the condition `changed`."""
 
-    def __init__(self, caller: Caller, changed: threading.Condition) -> None:
+    def __init__(self, caller: ApiCaller, changed: threading.Condition) -> None:
         self._caller = caller
         self._changed = changed
         self._lock = threading.RLock()
-        self._followers: dict[str, Follower] = {}
+        self._followers: dict[str, TaskFollower] = {}
         self._updated: set[str] = set()
         self._polled: set[str] = set()
         self._next_poll_s = 0.0
@@ -50,7 +50,7 @@ class Watcher:
         with self._lock:
             if is_new := committee not in self._followers:
                 caller = self._caller.at(committee) if committee else self._caller
-                self._followers[committee] = Follower(
+                self._followers[committee] = TaskFollower(
                     caller, lambda _: self._stop_if_idle(committee)
                 )
             self._followers[committee].add(OpenTask(task), position)

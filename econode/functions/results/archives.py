@@ -30,7 +30,7 @@ Blob = bytes | Path
 _Entries = Iterator[tuple[str, str, IO[bytes]]]
 
 
-class Member(NamedTuple):
+class UnpackedMember(NamedTuple):
     """An unpacked member: a text with its archive's format, its name and type, and its path."""
 
     metadata: str
@@ -51,14 +51,14 @@ def open_blob(blob: Blob) -> IO[bytes]:
     return blob.open("rb") if isinstance(blob, Path) else io.BytesIO(blob)
 
 
-def unpack(blob: Blob, folder: Path, bytes_max: int) -> list[Member] | None:
+def unpack(blob: Blob, folder: Path, bytes_max: int) -> list[UnpackedMember] | None:
     """Save an archive's members in `folder`. Returns None unless it is a sound archive, whose
     members have at most `bytes_max` together."""
-    members: list[Member] = []
+    members: list[UnpackedMember] = []
     try:
         with open_blob(blob) as file:
             for metadata, name, stream in _read_entries(file):
-                members.append(Member(metadata, folder / str(len(members)), name))
+                members.append(UnpackedMember(metadata, folder / str(len(members)), name))
                 bytes_max -= _copy(stream, members[-1].path, bytes_max)
                 if bytes_max < 0 or len(members) > MEMBERS_MAX:
                     return None

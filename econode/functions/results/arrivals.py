@@ -17,16 +17,16 @@ from pathlib import Path
 
 from econode.errors import FunctionFailed
 from econode.formats.file_list import InvalidFileList, check_name
-from econode.functions.calls import Call, Outcome
+from econode.functions.calls import FunctionCall, FunctionOutcome
 from econode.functions.capture.offer_listing import read_entry
 from econode.functions.capture.offer_rules import OfferRules
 from econode.functions.progress import Warner
-from econode.functions.results.notes import Notes
+from econode.functions.results.notes import CallNotes
 from econode.project.file_kinds import Classifier, FileKind, has_source_suffix, list_settings
 from econode.project.file_sets import FileSets, remove_journal_suffix
 from econode.project.filtering import is_version_control, judge_name
 from econode.project.open_files import find_open_for_writing
-from econode.project.policy import Change, Hold, Origin, Rights, judge
+from econode.project.policy import FileChange, HoldReason, Rights, VersionOrigin, judge
 from econode.project.repository import TrackedPaths
 from econode.project.saved_models import ModelFinder
 from econode.project.writing import ReplacedFiles, make_partial_path, move_file
@@ -46,14 +46,14 @@ _OPEN_REASON = "a program on this machine has open for writing"
 _BROKEN_SET_REASON = "belongs together with a file that cannot arrive"
 
 
-def list_written(outcome: Outcome, notes: Notes) -> dict[str, Content]:
+def list_written(outcome: FunctionOutcome, notes: CallNotes) -> dict[str, Content]:
     """Return the contents of the files and folders that a call wrote, keyed by the relative paths
     that its reply gives."""
     names = [name for name, _ in notes.attached]
     return {**dict(notes.left), **dict(zip(names, outcome.files, strict=False))}
 
 
-def find_outdated(call: Call, notes: Notes) -> str:
+def find_outdated(call: FunctionCall, notes: CallNotes) -> str:
     """A file that a partner's run has read, and that has changed on this machine meanwhile."""
     listed = (name for name in notes.touched if name in call.reads.listing)
     return next((name for name in listed if _has_changed(call, name)), "")
@@ -100,7 +100,9 @@ class FileSaver:
         self._backups = ReplacedFiles()
         self._has_users_settings = cache(_has_tracked_settings)
 
-    def find_refusal(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> str:
+    def find_refusal(
+        self, call: FunctionCall, outcome: FunctionOutcome, notes: CallNotes, is_trusted: bool
+    ) -> str:
         """Return why one of a call's changes cannot be applied to the folder; empty if all can."""
         written = list_written(outcome, notes)
         if None in written.values():
@@ -111,7 +113,7 @@ class FileSaver:
         return ""
 
     def _list_refusals(
-        self, call: Call, notes: Notes, written: dict[str, Content], is_trusted: bool
+        self, call: FunctionCall, notes: CallNotes, written: dict[str, Content], is_trusted: bool
     ) -> dict[str, str]:
         """The reason for each change that cannot be applied. Causes precede their consequences."""
         if not (written or notes.removed):
@@ -128,7 +130,9 @@ class FileSaver:
         _refuse_open_and_broken_sets(call, valid_names, refusals)
         return refusals
 
-    def deliver(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> list[Path]:
+    def deliver(
+        self, call: FunctionCall, outcome: FunctionOutcome, notes: CallNotes, is_trusted: bool
+    ) -> list[Path]:
         """Save a call's files. Returns the local paths of the files that its result names.
 
         Raises FunctionFailed unless each file has arrived or is set aside.
@@ -170,7 +174,9 @@ class FileSaver:
             for name, is_absolute in notes.attached
         ]
 
-    def collect_local(self, call: Call, outcome: Outcome, notes: Notes) -> list[Path]:
+    def collect_local(
+        self, call: FunctionCall, outcome: FunctionOutcome, notes: CallNotes
+    ) -> list[Path]:
         """Return the paths of the files that a call's result names, for a call that ran on the own
         machine and so wrote them in place. Warns if several calls return the same file."""
         for path in self._returned.intersection(outcome.files):
@@ -190,7 +196,12 @@ class FileSaver:
         return [path if is_absolute else Path(name) for (name, is_absolute), path in pairs]
 
     def _try_write(
-        self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
+        self,
+        call: FunctionCall,
+        notes: CallNotes,
+        name: str,
+        content: bytes | Path,
+        is_trusted: bool,
     ) -> str:
         """Write a file into the program's folder. Returns the reason if that is not allowed or
         fails, and an empty string on success."""
@@ -209,7 +220,7 @@ class FileSaver:
             return f"cannot be written here ({error.strerror or error})"
         return ""
 
-    def _try_remove(self, call: Call, name: str, is_trusted: bool) -> str:
+    def _try_remove(self, call: FunctionCall, name: str, is_trusted: bool) -> str:
         """Delete a file or an empty folder. Returns the reason if that is not allowed or fails, and
         an empty string on success."""
         path = Path(call.context.folder, name)
@@ -226,7 +237,12 @@ class FileSaver:
         return ""
 
     def _find_write_refusal(
-        self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
+        self,
+        call: FunctionCall,
+        notes: CallNotes,
+        name: str,
+        content: bytes | Path,
+        is_trusted: bool,
     ) -> str:
         if reason := self._find_path_refusal(call, name):
             return reason
@@ -247,14 +263,14 @@ class FileSaver:
         elif name in call.reads.sent:
             return _CHANGED_LOCALLY_REASON
         kind = self._classify(call, name, None if is_folder else content)
-        return self._apply_policy(Change(kind, Origin.ABSENT), path, is_trusted)
+        return self._apply_policy(FileChange(kind, VersionOrigin.ABSENT), path, is_trusted)
 
-    def _classify(self, call: Call, name: str, content: bytes | Path | None) -> FileKind:
+    def _classify(self, call: FunctionCall, name: str, content: bytes | Path | None) -> FileKind:
         folder = call.context.folder
         classifier = Classifier(folder, "", partial(self._has_users_settings, folder))
         return classifier.classify(name.removesuffix("/"), content)
 
-    def _apply_policy(self, change: Change, path: Path, is_trusted: bool) -> str:
+    def _apply_policy(self, change: FileChange, path: Path, is_trusted: bool) -> str:
         """Return why the seller's rights do not cover a change; empty if they do.
 
         Unlike a command, a call may not replace data by default: the user has not agreed to its
@@ -263,19 +279,21 @@ class FileSaver:
         hold = judge(change, Rights(is_trusted, self._rules.is_output(str(path))))
         if hold is None:
             return ""
-        if hold is Hold.USER_FILE:
+        if hold is HoldReason.USER_FILE:
             verb = "delete" if change.is_deletion else "replace"
             return f"a partner may not {verb} outside `outputs`"
-        return _UNKNOWN_KIND_REASON if hold is Hold.UNKNOWN else _MIGHT_BE_CODE_REASON
+        return _UNKNOWN_KIND_REASON if hold is HoldReason.UNKNOWN else _MIGHT_BE_CODE_REASON
 
-    def _find_removal_refusal(self, call: Call, name: str, is_trusted: bool) -> str:
+    def _find_removal_refusal(self, call: FunctionCall, name: str, is_trusted: bool) -> str:
         if name.removesuffix("/") not in call.reads.listing:
             return "was not offered"
         return self._find_path_refusal(call, name) or self._find_change_refusal(
             call, name, "delete", is_trusted
         )
 
-    def _find_change_refusal(self, call: Call, name: str, verb: str, is_trusted: bool) -> str:
+    def _find_change_refusal(
+        self, call: FunctionCall, name: str, verb: str, is_trusted: bool
+    ) -> str:
         """Return why an existing file may not be replaced or deleted; empty if it may."""
         path = Path(call.context.folder, name)
         is_folder = name.endswith("/")
@@ -286,7 +304,7 @@ class FileSaver:
             return "is read-only here, or no plain file"
         kind = self._classify(call, name, None if is_folder else path)
         is_source = kind is FileKind.CODE or has_source_suffix(name)
-        change = Change(kind, Origin.USER, verb == "delete", is_source)
+        change = FileChange(kind, VersionOrigin.USER, verb == "delete", is_source)
         if reason := self._apply_policy(change, path, is_trusted):
             return reason
         if not is_folder and _has_changed(call, name):
@@ -295,7 +313,7 @@ class FileSaver:
             return f"looks private, so a partner may not {verb} it"
         return ""
 
-    def _find_path_refusal(self, call: Call, name: str) -> str:
+    def _find_path_refusal(self, call: FunctionCall, name: str) -> str:
         """Return why no partner may change anything at this path; empty if one may."""
         try:
             path = Path(call.context.folder, _to_safe_path(name))
@@ -312,7 +330,9 @@ class FileSaver:
         return ""
 
 
-def _refuse_open_and_broken_sets(call: Call, names: set[str], refusals: dict[str, str]) -> None:
+def _refuse_open_and_broken_sets(
+    call: FunctionCall, names: set[str], refusals: dict[str, str]
+) -> None:
     """Add the open files among a call's changes to `refusals`, and all of a set that has one."""
     prefix = os.fsencode(os.path.join(call.context.folder, ""))
 
@@ -345,13 +365,13 @@ def _refuse_open_and_broken_sets(call: Call, names: set[str], refusals: dict[str
                 refusals.setdefault(os.fsdecode(path), _BROKEN_SET_REASON)
 
 
-def _is_unseen(call: Call, name: str) -> bool:
+def _is_unseen(call: FunctionCall, name: str) -> bool:
     """Whether a file exists here in a version that was not offered to the call."""
     exists = os.path.lexists(os.path.join(call.context.folder, name))
     return exists and (name not in call.reads.listing or _has_changed(call, name))
 
 
-def _has_changed(call: Call, name: str) -> bool:
+def _has_changed(call: FunctionCall, name: str) -> bool:
     """Whether a file differs from the listing that was sent with the call. For an unlisted file:
     whether it has changed since the call was submitted."""
     path = os.path.join(call.context.folder, name)

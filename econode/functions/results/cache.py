@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from econode.errors import Error
-from econode.functions.calls import OWN, Call, Outcome
+from econode.functions.calls import OWN, FunctionCall, FunctionOutcome
 from econode.functions.progress import warn
 from econode.functions.scheduling.model import BY_BUYER, TRUSTED, UNCHECKED
 from econode.machine.databases import Format, NewerFormat, open_database
@@ -42,7 +42,7 @@ _FORMAT = Format(
 )
 
 
-class Cache:
+class ResultCache:
     """The cache in `folder`, for an Executor with the given `checks`, `tolerance` and `avoid` list.
 
     A failed write only warns, so that a result that was paid for still reaches the program.
@@ -75,7 +75,7 @@ class Cache:
             detail = f"the cache of results cannot be opened: {error}"
             raise Error("cache-unusable", detail, str(folder), "delete the folder") from None
 
-    def find(self, call: Call) -> Outcome | InputLocation | None:
+    def find(self, call: FunctionCall) -> FunctionOutcome | InputLocation | None:
         """Return the call's cached outcome, or else the task that was opened for it, or None.
 
         The outcome's paths point into the cache's folder.
@@ -100,15 +100,15 @@ class Cache:
                     self._execute(
                         "UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key
                     )
-                return Outcome(body, files, checks, task, executor or "")
+                return FunctionOutcome(body, files, checks, task, executor or "")
         return None
 
-    def record_task(self, call: Call, location: InputLocation) -> None:
+    def record_task(self, call: FunctionCall, location: InputLocation) -> None:
         """Record the task that was opened for the call, in case this program ends first."""
         with self._warning_on_failure():
             self._write_row(call, self._checks, location, (None, None, None))
 
-    def store(self, call: Call, outcome: Outcome) -> None:
+    def store(self, call: FunctionCall, outcome: FunctionOutcome) -> None:
         """Record a call's outcome, with copies of its files."""
         names = json.dumps([path.name for path in outcome.files])
         is_labelled = outcome.checks in (OWN, BY_BUYER, TRUSTED, UNCHECKED)
@@ -123,7 +123,7 @@ class Cache:
                 shutil.copyfile(path, copy)
             self._write_row(call, checks, InputLocation(outcome.task, 0, 0), result)
 
-    def forget(self, call: Call) -> None:
+    def forget(self, call: FunctionCall) -> None:
         """Delete a call's cached result, task and files."""
         with self._warning_on_failure():
             self._execute("DELETE FROM calls WHERE key = ?", call.key)
@@ -150,7 +150,7 @@ class Cache:
                 warn(f"{warning}; a further run may pay again")
 
     def _write_row(
-        self, call: Call, checks: str, location: InputLocation, result: tuple[object, ...]
+        self, call: FunctionCall, checks: str, location: InputLocation, result: tuple[object, ...]
     ) -> None:
         row = (call.key, checks, self._tolerance, int(time.time()), *location, *result)
         self._execute("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)

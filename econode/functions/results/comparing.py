@@ -12,15 +12,15 @@ from pathlib import Path
 
 from econode.errors import FunctionFailed, NotReproducible
 from econode.formats.file_list import InvalidFileList, check_name
-from econode.functions.calls import Call, Delivery, Outcome
+from econode.functions.calls import FunctionCall, FunctionOutcome, SellerResult
 from econode.functions.results.archives import Blob
 from econode.functions.results.arrivals import list_written
 from econode.functions.results.decoding import decode_result
 from econode.functions.results.endings import CallCompleter
 from econode.functions.results.variation import compare_files, compare_values, list_files
 from econode.functions.scheduling.actions import Recall
-from econode.functions.scheduling.events import Verdict
-from econode.functions.scheduling.model import Run, Workload
+from econode.functions.scheduling.events import CheckVerdict
+from econode.functions.scheduling.model import LocalRun, Workload
 from econode.runtime.job import HOLDS_OWN_PATHS
 from econode.values.closeness import have_same_bytes
 
@@ -36,7 +36,7 @@ _REMEDY = (
 )
 
 
-class Comparer:
+class OutcomeComparer:
     """Gives the verdict on a seller's outcome (`theirs`), from the outcomes of the process pool
     (`own`) and of an imitated sandbox (`imitated`)."""
 
@@ -48,13 +48,15 @@ class Comparer:
         self._warned_of_files: set[Workload] = set()
         """Functions that only sellers run, and whose written files need no further study."""
 
-    def judge(self, call: Call, theirs: Outcome, runs: Sequence[Run]) -> Verdict:
+    def judge(
+        self, call: FunctionCall, theirs: FunctionOutcome, runs: Sequence[LocalRun]
+    ) -> CheckVerdict:
         """Return the verdict on a seller's outcome, given this machine's `runs` of the call.
 
         Raises NotReproducible if the results differ, or the error of a run that has failed.
         """
         if self._review.may_differ(call, decode_result(call, theirs)):
-            return Verdict.INCONCLUSIVE
+            return CheckVerdict.INCONCLUSIVE
         own = _find_outcome([run for run in runs if not run.is_imitation])
         imitations = [run for run in runs if run.is_imitation]
         if (imitated := _find_outcome(imitations)) is None:
@@ -75,20 +77,24 @@ class Comparer:
         finally:
             for run in imitations:
                 self._endings.delete_downloads(
-                    run.outcome.files if isinstance(run.outcome, Outcome) else ()
+                    run.outcome.files if isinstance(run.outcome, FunctionOutcome) else ()
                 )
         is_uncompared = is_studied and call.program.keeps_history and not call.program.runs_here
-        return Verdict.INCONCLUSIVE if is_uncompared else Verdict.PASSED
+        return CheckVerdict.INCONCLUSIVE if is_uncompared else CheckVerdict.PASSED
 
-    def _judge_own(self, call: Call, own: Outcome | None, theirs: Outcome) -> Verdict:
+    def _judge_own(
+        self, call: FunctionCall, own: FunctionOutcome | None, theirs: FunctionOutcome
+    ) -> CheckVerdict:
         if own is None:
-            return Verdict.NEEDS_RUN
+            return CheckVerdict.NEEDS_RUN
         if not _describe_difference(call, own, theirs, self._tolerance):
-            return Verdict.PASSED
+            return CheckVerdict.PASSED
         exceeds_tolerance = _describe_difference(call, own, theirs, self._pool_tolerance)
-        return _choose_doubt(call, own) if exceeds_tolerance else Verdict.NEEDS_RUN
+        return _choose_doubt(call, own) if exceeds_tolerance else CheckVerdict.NEEDS_RUN
 
-    def _judge_failed_study(self, call: Call, imitated: Outcome, failure: str) -> Verdict:
+    def _judge_failed_study(
+        self, call: FunctionCall, imitated: FunctionOutcome, failure: str
+    ) -> CheckVerdict:
         """Blame nobody for this machine's failure. Raises FunctionFailed if checks of the
         seller's other results would fail too."""
         program = call.program
@@ -100,9 +106,15 @@ class Comparer:
         else:
             warning = f"{program.name} {reason}, so a partner's result is used unchecked"
             self._endings.dispatcher.warn(warning, f"{program.name} fails in checks")
-        return Verdict.INCONCLUSIVE
+        return CheckVerdict.INCONCLUSIVE
 
-    def _differs(self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome) -> bool:
+    def _differs(
+        self,
+        call: FunctionCall,
+        own: FunctionOutcome | None,
+        imitated: FunctionOutcome,
+        theirs: FunctionOutcome,
+    ) -> bool:
         if self._describe_returned_difference(call, imitated, theirs):
             return True
         if own is not None:
@@ -112,7 +124,9 @@ class Comparer:
         files = _list_written_in_place(call, imitated, theirs) | list_files(call, imitated)
         return bool(compare_files(call.program, files, list_files(call, theirs)))
 
-    def _describe_returned_difference(self, call: Call, imitated: Outcome, theirs: Outcome) -> str:
+    def _describe_returned_difference(
+        self, call: FunctionCall, imitated: FunctionOutcome, theirs: FunctionOutcome
+    ) -> str:
         """Compare the values, the files that they name, and the number of other written files."""
         if difference := compare_values(call.program, imitated.body, theirs.body, self._tolerance):
             return difference
@@ -130,7 +144,11 @@ class Comparer:
         return ""
 
     def _handle_unexplained(
-        self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome
+        self,
+        call: FunctionCall,
+        own: FunctionOutcome | None,
+        imitated: FunctionOutcome,
+        theirs: FunctionOutcome,
     ) -> None:
         """Act on the differences that remain after a study (two local runs, see `variation.py`)."""
         program = call.program
@@ -159,7 +177,7 @@ class Comparer:
                 reason = _WRITES_OTHER_FILES
             self._take_back(call, theirs, reason)
 
-    def _take_back(self, call: Call, theirs: Outcome, reason: str) -> None:
+    def _take_back(self, call: FunctionCall, theirs: FunctionOutcome, reason: str) -> None:
         """Act on a difference from the process pool, for which no seller is to blame."""
         program = call.program
         self._review.mark_machine_dependent(program, reason)
@@ -167,7 +185,9 @@ class Comparer:
         if self._endings.cache is not None:
             self._endings.cache.invalidate_seller(theirs.executor)
 
-    def _make_mismatch_error(self, call: Call, theirs: Outcome, difference: str) -> NotReproducible:
+    def _make_mismatch_error(
+        self, call: FunctionCall, theirs: FunctionOutcome, difference: str
+    ) -> NotReproducible:
         program = call.program
         reason = f"gives another result on worker {theirs.executor} than on this machine"
         reason += f" ({difference})"
@@ -183,13 +203,15 @@ def _describe_failed_check(failure: str) -> str:
     return f"fails in a check on this machine ({failure})"
 
 
-def _choose_doubt(call: Call, *outcomes: Outcome | None) -> Verdict:
+def _choose_doubt(call: FunctionCall, *outcomes: FunctionOutcome | None) -> CheckVerdict:
     """The verdict on a difference that needs a study, given this machine's outcomes."""
     has_raised = any(outcome and decode_result(call, outcome).raised for outcome in outcomes)
-    return Verdict.RAISED_HERE if has_raised else Verdict.DOUBTFUL
+    return CheckVerdict.RAISED_HERE if has_raised else CheckVerdict.DOUBTFUL
 
 
-def _describe_failed_study(call: Call, imitated: Outcome, runs: Sequence[Run]) -> str:
+def _describe_failed_study(
+    call: FunctionCall, imitated: FunctionOutcome, runs: Sequence[LocalRun]
+) -> str:
     """Describe the crash or the exception that ended a study; empty if it gave a value."""
     for run in runs:
         if run.is_study and isinstance(run.outcome, BaseException):
@@ -198,7 +220,9 @@ def _describe_failed_study(call: Call, imitated: Outcome, runs: Sequence[Run]) -
     return reply.describe_error() if reply.raised else ""
 
 
-def _list_written_in_place(call: Call, imitated: Outcome, theirs: Outcome) -> dict[str, Blob]:
+def _list_written_in_place(
+    call: FunctionCall, imitated: FunctionOutcome, theirs: FunctionOutcome
+) -> dict[str, Blob]:
     """The seller's files that an imitation seems to have written into the program's own folder, as
     compiled code does by an absolute path."""
     files: dict[str, Blob] = {}
@@ -209,17 +233,17 @@ def _list_written_in_place(call: Call, imitated: Outcome, theirs: Outcome) -> di
     return files
 
 
-def _find_outcome(runs: Sequence[Run]) -> Outcome | None:
+def _find_outcome(runs: Sequence[LocalRun]) -> FunctionOutcome | None:
     """The last outcome of these runs. Raises FunctionFailed if there are only failures."""
     ended = [run.outcome for run in runs if run.outcome is not None]
-    outcomes = [outcome for outcome in ended if isinstance(outcome, Outcome)]
+    outcomes = [outcome for outcome in ended if isinstance(outcome, FunctionOutcome)]
     if ended and not outcomes:
         raise FunctionFailed(str(ended[-1]))
     return outcomes[-1] if outcomes else None
 
 
 def compare_deliveries(
-    function: Workload, first: Delivery, second: Delivery, tolerance: float
+    function: Workload, first: SellerResult, second: SellerResult, tolerance: float
 ) -> str:
     """Describe how two sellers' results differ. Returns an empty string if they agree."""
     if first.files != second.files:
@@ -229,7 +253,9 @@ def compare_deliveries(
     return compare_values(function, first.body, second.body, tolerance)
 
 
-def _describe_difference(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str:
+def _describe_difference(
+    call: FunctionCall, own: FunctionOutcome, theirs: FunctionOutcome, tolerance: float
+) -> str:
     """Describe how a seller's outcome (`theirs`) differs from this machine's (`own`), in the value
     or in the written files. Returns an empty string if they agree."""
     if difference := compare_values(call.program, own.body, theirs.body, tolerance):

@@ -19,8 +19,8 @@ from typing import Any, NamedTuple
 
 from econode import values
 from econode.errors import FunctionFailed
-from econode.functions.calls import OWN, Call, Outcome, Source
-from econode.functions.results.notes import Notes, find_class, parse_notes, replace_unprintable
+from econode.functions.calls import OWN, FunctionCall, FunctionOutcome, FunctionSource
+from econode.functions.results.notes import CallNotes, find_class, parse_notes, replace_unprintable
 from econode.runtime.function_call import (
     MISSING,
     PICKLED,
@@ -53,13 +53,13 @@ class _UnquotedText(str):
         return str(self)
 
 
-class Reply(NamedTuple):
+class DecodedReply(NamedTuple):
     """A call's decoded value or exception. `unsendable` is set if the value has no safe encoding
     and so needs a pickle; it holds the reason."""
 
     value: Any
     error: BaseException | None
-    notes: Notes = Notes()
+    notes: CallNotes = CallNotes()
     unsendable: str | None = None
     raised: str = ""
     """The name of the class of the exception that the function raised."""
@@ -75,7 +75,9 @@ class Reply(NamedTuple):
         return replace_unprintable(f"{name}: {str(self.error).removeprefix(f'{name}: ')}"[:200])
 
 
-def decode_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Reply:
+def decode_result(
+    call: FunctionCall, outcome: FunctionOutcome, *, is_trusted: bool = False
+) -> DecodedReply:
     """Decode an outcome. Only an outcome that `is_trusted` is ever unpickled."""
     reply = _decode_body(call, outcome, is_trusted)
     if len(reply.notes.attached) == len(outcome.files):
@@ -84,26 +86,28 @@ def decode_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> 
     return reply._replace(notes=reply.notes._replace(attached=attached))
 
 
-def _decode_body(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
+def _decode_body(call: FunctionCall, outcome: FunctionOutcome, is_trusted: bool) -> DecodedReply:
     try:
         result = values.decode(outcome.body, outcome.files, call.classes)
     except ImportError as error:
-        return Reply(None, error)
+        return DecodedReply(None, error)
     except values.InvalidValue as error:
         return _make_unreadable_reply(outcome, str(error))
     match result if type(result) is tuple else ():
         case (str(kind), value, *raw_notes) if kind == RETURNED:
-            return Reply(value, None, parse_notes(*raw_notes[:1]))
+            return DecodedReply(value, None, parse_notes(*raw_notes[:1]))
         case (str(kind), list(names)) if kind in (MISSING, SUSPENDED):
             failed = FunctionFailed(f"{call.program.name} did not get all the files that it reads")
-            return Reply(None, failed, missing=tuple(file for file in names if type(file) is str))
+            return DecodedReply(
+                None, failed, missing=tuple(file for file in names if type(file) is str)
+            )
         case (str(kind), str(reason), pickled, raw_notes) if kind == PICKLED:
             reason = replace_unprintable(reason[:1_000])
             notes = parse_notes(raw_notes)
             if is_trusted and type(pickled) is bytes:
-                return Reply(_unpickle(call, outcome, pickled), None, notes, reason)
+                return DecodedReply(_unpickle(call, outcome, pickled), None, notes, reason)
             remedy = "or let this machine run such calls, or name partners in `trust`"
-            return Reply(None, TypeError(f"{reason}; {remedy}"), notes, reason)
+            return DecodedReply(None, TypeError(f"{reason}; {remedy}"), notes, reason)
         case (str(kind), str(), str(), str(), str(), *raw_notes) if kind == RAISED:
             name, base, message, traceback_text = (
                 replace_unprintable(text[:TEXT_CHARS_MAX]) for text in result[1:5]
@@ -120,11 +124,11 @@ def _decode_body(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
             is_imitated = raised is None
             raised = _make_substitute_exception(name, base, message) if raised is None else raised
             raised = _attach_traceback(raised, traceback_text, call.program.sources, outcome)
-            return Reply(None, raised, notes, raised=name, is_imitated=is_imitated)
+            return DecodedReply(None, raised, notes, raised=name, is_imitated=is_imitated)
     return _make_unreadable_reply(outcome, "expected a returned value or an exception")
 
 
-def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
+def _unpickle(call: FunctionCall, outcome: FunctionOutcome, data: bytes) -> Any:
     class Unpickler(pickle.Unpickler):
         def persistent_load(self, pid: Any) -> Any:
             if isinstance(pid, tuple):
@@ -134,7 +138,7 @@ def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
     return Unpickler(io.BytesIO(data)).load()
 
 
-def _describe_origin(outcome: Outcome) -> str:
+def _describe_origin(outcome: FunctionOutcome) -> str:
     if task := outcome.task:
         # Shorten the id's 64 hex digits, and keep any suffix.
         return f"in task {task[:16]}{task[64:]}"
@@ -143,15 +147,15 @@ def _describe_origin(outcome: Outcome) -> str:
     return "on this machine"
 
 
-def _make_unreadable_reply(outcome: Outcome, reason: str) -> Reply:
+def _make_unreadable_reply(outcome: FunctionOutcome, reason: str) -> DecodedReply:
     error = FunctionFailed(
         f"the result {_describe_origin(outcome)} cannot be read: {replace_unprintable(reason)}"
     )
-    return Reply(None, error, is_unreadable=True)
+    return DecodedReply(None, error, is_unreadable=True)
 
 
 def _restore_exception(
-    call: Call, name: str, message: str, full_name: str, content: bytes
+    call: FunctionCall, name: str, message: str, full_name: str, content: bytes
 ) -> Exception | None:
     """Rebuild an exception in its original class, without running its constructor. Returns None if
     the class is unknown here, or the rebuilt exception has another message."""
@@ -202,7 +206,10 @@ def _make_substitute_exception(name: str, base: str, message: str) -> Exception:
 
 
 def _attach_traceback(
-    error: BaseException, traceback_text: str, sources: Collection[Source], outcome: Outcome
+    error: BaseException,
+    traceback_text: str,
+    sources: Collection[FunctionSource],
+    outcome: FunctionOutcome,
 ) -> BaseException:
     def add_source(frame: re.Match[str]) -> str:
         number = int(frame[2])

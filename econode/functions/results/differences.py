@@ -12,7 +12,7 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
 
-from econode.functions.results.archives import Blob, Member, open_blob, unpack
+from econode.functions.results.archives import Blob, UnpackedMember, open_blob, unpack
 from econode.text.words import DIGIT, SEPARATORS, TEXT_BYTES_MAX, is_text
 from econode.values.closeness import compare_trees
 from econode.values.tree import InvalidValue, Tree, decode_tree
@@ -151,7 +151,7 @@ class Differ:
             yield from self._compare_members(address, ours, theirs)
 
     def _compare_members(
-        self, address: Address, ours: list[Member], theirs: list[Member]
+        self, address: Address, ours: list[UnpackedMember], theirs: list[UnpackedMember]
     ) -> Iterator[Address]:
         for index, (our, their) in enumerate(zip(ours, theirs, strict=True)):
             inner = (*address, ("member", len(ours), index))

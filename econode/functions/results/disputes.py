@@ -14,7 +14,7 @@ from pathlib import Path
 
 from econode.errors import FunctionFailed, NotReproducible
 from econode.formats.file_list import decode_with_files
-from econode.functions.calls import Call, Delivery, Outcome
+from econode.functions.calls import FunctionCall, FunctionOutcome, SellerResult
 from econode.functions.local.own_machine import OwnWorker
 from econode.functions.results.decoding import decode_result
 from econode.functions.results.endings import CallCompleter
@@ -26,9 +26,9 @@ from econode.functions.scheduling.model import BY_BUYER
 from econode.functions.termination import start_thread
 from econode.runtime.replies import INLINE_BYTES_MAX
 
-CheckerOutputs = Mapping[Call, Mapping[str, bytes]]
+CheckerOutputs = Mapping[FunctionCall, Mapping[str, bytes]]
 """For each disputed call of a direct pack, the outputs that its checkers gave, by PeerId."""
-_Studies = dict[Call, tuple[Outcome, bool]]
+_Studies = dict[FunctionCall, tuple[FunctionOutcome, bool]]
 """For each call that ran twice here: the first outcome, and whether the stable parts agreed."""
 
 
@@ -57,7 +57,7 @@ class Disputes:
 
     def settle(
         self,
-        mismatches: Sequence[tuple[Call, NotReproducible]],
+        mismatches: Sequence[tuple[FunctionCall, NotReproducible]],
         rivals: CheckerOutputs | None = None,
         seconds: float = 0.0,
     ) -> None:
@@ -80,7 +80,7 @@ class Disputes:
     def _resolve(
         self,
         worker: OwnWorker,
-        mismatches: Sequence[tuple[Call, NotReproducible]],
+        mismatches: Sequence[tuple[FunctionCall, NotReproducible]],
         rivals: CheckerOutputs | None = None,
         seconds: float = 0.0,
     ) -> None:
@@ -113,7 +113,9 @@ class Disputes:
                 self.workers.discard(worker)
                 self._dispatcher.changed.notify_all()
 
-    def _study(self, worker: OwnWorker, call: Call, studies: _Studies) -> tuple[Outcome, bool]:
+    def _study(
+        self, worker: OwnWorker, call: FunctionCall, studies: _Studies
+    ) -> tuple[FunctionOutcome, bool]:
         if call not in studies:
             studies[call] = study(worker, call, self._endings, self._tolerances.alike)
         return studies[call]
@@ -121,7 +123,7 @@ class Disputes:
     def _is_natural_variation(
         self,
         worker: OwnWorker,
-        mismatches: Sequence[tuple[Call, NotReproducible]],
+        mismatches: Sequence[tuple[FunctionCall, NotReproducible]],
         studies: _Studies,
     ) -> bool:
         """Whether a task's disputed results vary by themselves, and are right in their stable
@@ -135,7 +137,7 @@ class Disputes:
             return False
 
     def _matches_in_stable_parts(
-        self, worker: OwnWorker, call: Call, error: NotReproducible, studies: _Studies
+        self, worker: OwnWorker, call: FunctionCall, error: NotReproducible, studies: _Studies
     ) -> bool:
         program = call.program
         files, body = decode_with_files(error.output or b"")
@@ -149,7 +151,7 @@ class Disputes:
         own, _ = self._study(worker, call, studies)
         return bool(program.variation.parts) and not self._differ(call, own, body)
 
-    def _deliver(self, call: Call, error: NotReproducible, seconds: float) -> bool:
+    def _deliver(self, call: FunctionCall, error: NotReproducible, seconds: float) -> bool:
         """Pass on a result of a task whose dispute is explained. Returns False if there is none."""
         try:
             files, body = decode_with_files(error.output or b"")
@@ -159,14 +161,14 @@ class Disputes:
         if files or (checks_all and not error.disputed):
             return False
         label = "all_within_tolerance" if checks_all else BY_BUYER
-        result = Delivery([], body, label, error.task, error.executor)
+        result = SellerResult([], body, label, error.task, error.executor)
         self._dispatcher.tell(TaskDelivered(error.executor, {call: result}, label, seconds))
         return True
 
     def _ban_wrong_sellers(
         self,
         worker: OwnWorker,
-        call: Call,
+        call: FunctionCall,
         error: NotReproducible,
         checker_outputs: Mapping[str, bytes],
         studies: _Studies,
@@ -194,17 +196,19 @@ class Disputes:
             self._dispatcher.tell(SellerBanned(seller))
         return True
 
-    def _differ(self, call: Call, own: Outcome, body: bytes) -> bool:
+    def _differ(self, call: FunctionCall, own: FunctionOutcome, body: bytes) -> bool:
         return bool(compare_values(call.program, own.body, body, self._tolerances.across))
 
-    def _is_contradicted(self, call: Call, own: Outcome, output: bytes | None) -> bool:
+    def _is_contradicted(
+        self, call: FunctionCall, own: FunctionOutcome, output: bytes | None
+    ) -> bool:
         try:
             files, body = decode_with_files(output or b"")
             if has_value_in_file(
                 body
             ):  # its file is not here, so only a far smaller value refutes it
                 return len(own.body) < INLINE_BYTES_MAX // 2
-            reply = decode_result(call, Outcome(body, [Path(file.name) for file in files]))
+            reply = decode_result(call, FunctionOutcome(body, [Path(file.name) for file in files]))
             if reply.missing is not None or self._endings.review.list_missing_resources(
                 call, reply
             ):

@@ -18,18 +18,18 @@ from functools import partial
 from pathlib import Path
 from typing import cast
 
-from econode.functions.calls import OWN, Call, Outcome
+from econode.functions.calls import OWN, FunctionCall, FunctionOutcome
 from econode.functions.capture.offer import note_read
 from econode.functions.dispatcher import Dispatcher
 from econode.functions.results.arrivals import FileSaver, find_outdated, list_written
-from econode.functions.results.cache import Cache
-from econode.functions.results.decoding import Reply, decode_result
+from econode.functions.results.cache import ResultCache
+from econode.functions.results.decoding import DecodedReply, decode_result
 from econode.functions.results.notes import OutputReplayer
 from econode.functions.results.recalls import Recalls, is_unchecked
 from econode.functions.results.review import Review
-from econode.functions.scheduling.actions import Distrust, Fail, Recall
-from econode.functions.scheduling.events import Cause, Ended, Reserved, Returned
-from econode.functions.scheduling.model import Run, Stage
+from econode.functions.scheduling.actions import Distrust, FailItem, Recall
+from econode.functions.scheduling.events import Cause, ItemEnded, Reserved, Returned
+from econode.functions.scheduling.model import ItemStage, LocalRun
 from econode.runtime.output import Event
 from econode.runtime.surroundings import LISTED
 
@@ -43,7 +43,7 @@ class CallCompleter:
     def __init__(
         self,
         scratch: Path,
-        cache: Cache | None,
+        cache: ResultCache | None,
         dispatcher: Dispatcher,
         review: Review | None = None,
         arrivals: FileSaver | None = None,
@@ -54,9 +54,11 @@ class CallCompleter:
         self.replayer = OutputReplayer()
         self.dispatcher = dispatcher
         self.review = review or Review(dispatcher)
-        self.stop_run: Callable[[Run, Callable[[], bool]], bool] = lambda *_: False
+        self.stop_run: Callable[[LocalRun, Callable[[], bool]], bool] = lambda *_: False
         """Stops a run on this machine. Returns False if that run gives the result instead."""
-        dispatcher.on(Fail, lambda action: self.fail(cast(Call, action.item), action.error))
+        dispatcher.on(
+            FailItem, lambda action: self.fail(cast(FunctionCall, action.item), action.error)
+        )
         dispatcher.on(Distrust, self._distrust)
         dispatcher.recall = self._recall
         self.recalls = Recalls()
@@ -72,8 +74,8 @@ class CallCompleter:
 
     def end(
         self,
-        call: Call,
-        outcome: Outcome | BaseException,
+        call: FunctionCall,
+        outcome: FunctionOutcome | BaseException,
         *,
         is_new: bool = True,
         output: Sequence[Event] = (),
@@ -84,16 +86,16 @@ class CallCompleter:
         run. `output` has the call's prints that were held back, which are shown now.
         """
         with call.lock:
-            reply: Reply | None = None
+            reply: DecodedReply | None = None
             try:
                 if isinstance(outcome, BaseException):
-                    reply = Reply(None, outcome)
+                    reply = DecodedReply(None, outcome)
                 elif not call.future.done():
                     reply = self._process_outcome(call, outcome, is_new)
             except Exception as raised:  # any error in reading a result ends its call
-                reply = Reply(None, raised)
+                reply = DecodedReply(None, raised)
             finally:
-                self.delete_downloads(outcome.files if isinstance(outcome, Outcome) else ())
+                self.delete_downloads(outcome.files if isinstance(outcome, FunctionOutcome) else ())
             if reply is None:
                 return
             if not call.future.done():
@@ -102,9 +104,11 @@ class CallCompleter:
                     self.replayer.replay(event)
                 self._complete(call, outcome, reply)
         is_remote_success = is_new and reply.error is None and call.future.checks != OWN
-        self.dispatcher.tell(Ended(call, has_succeeded_away=is_remote_success))
+        self.dispatcher.tell(ItemEnded(call, has_succeeded_away=is_remote_success))
 
-    def _complete(self, call: Call, outcome: Outcome | BaseException, reply: Reply) -> None:
+    def _complete(
+        self, call: FunctionCall, outcome: FunctionOutcome | BaseException, reply: DecodedReply
+    ) -> None:
         if (error := self.recalls.find_error(call.program)) is not None:
             self._set_error(call, error)
             return
@@ -112,17 +116,17 @@ class CallCompleter:
             complete = partial(call.future.set_result, reply.value)
         else:
             complete = partial(call.future.set_exception, reply.error)
-        if isinstance(outcome, Outcome) and is_unchecked(outcome):
+        if isinstance(outcome, FunctionOutcome) and is_unchecked(outcome):
             has_files = bool(outcome.files or reply.notes.left or reply.notes.removed)
             self.recalls.deliver(call, outcome.executor, has_files, complete)
         else:
             complete()
 
-    def _set_error(self, call: Call, error: BaseException) -> None:
+    def _set_error(self, call: FunctionCall, error: BaseException) -> None:
         self.recalls.watch(call, error)
         call.future.set_exception(error)
 
-    def _recall(self, recall: Recall, can_repeat: bool) -> list[Call]:
+    def _recall(self, recall: Recall, can_repeat: bool) -> list[FunctionCall]:
         taken = self.recalls.recall(recall, can_repeat)
         if self.cache is not None:  # else the program's next run would take them from there
             for seller in self.recalls.list_sellers(recall):
@@ -134,7 +138,9 @@ class CallCompleter:
         if self.cache is not None:
             self.cache.invalidate_seller(action.peer)
 
-    def _process_outcome(self, call: Call, outcome: Outcome, is_new: bool) -> Reply | None:
+    def _process_outcome(
+        self, call: FunctionCall, outcome: FunctionOutcome, is_new: bool
+    ) -> DecodedReply | None:
         """Decode an outcome, cache it and save its files.
 
         Returns None if the call must run again.
@@ -168,7 +174,9 @@ class CallCompleter:
             self.checks[outcome.checks] += 1
         return reply
 
-    def _deliver_files(self, call: Call, outcome: Outcome, reply: Reply) -> list[Path] | None:
+    def _deliver_files(
+        self, call: FunctionCall, outcome: FunctionOutcome, reply: DecodedReply
+    ) -> list[Path] | None:
         """Save the files of a partner's run, and return the paths of those that its result names.
 
         Returns None if this machine runs the call instead, and writes the files itself.
@@ -209,7 +217,7 @@ class CallCompleter:
             if path.parent.parent == self._incoming:
                 shutil.rmtree(path.parent, ignore_errors=True)
 
-    def fail(self, call: Call, error: BaseException) -> None:
+    def fail(self, call: FunctionCall, error: BaseException) -> None:
         """Complete a call's future with `error`, unless the call has ended, was cancelled, or is
         now running on this machine too."""
         if call.run is not None:
@@ -218,17 +226,17 @@ class CallCompleter:
         with call.lock:
             if call.future.mark_running():
                 self._set_error(call, self.recalls.find_error(call.program) or error)
-        self.dispatcher.tell(Ended(call))
+        self.dispatcher.tell(ItemEnded(call))
 
     def fail_all(self, error: BaseException) -> None:
         """Fail all calls that this machine is not running, and accept no new ones."""
         self.dispatcher.close()
-        waiting = self.dispatcher.list_calls(Stage.WAITING)
+        waiting = self.dispatcher.list_calls(ItemStage.WAITING)
         for call in (*waiting, *self.dispatcher.list_calls()):
             self.fail(call, error)
 
 
-def _may_cache(call: Call, reply: Reply) -> bool:
+def _may_cache(call: FunctionCall, reply: DecodedReply) -> bool:
     """Whether a result may be cached.
 
     The cache key covers only the files whose paths occur in the call's code or arguments, so the

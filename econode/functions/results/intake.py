@@ -10,15 +10,21 @@ from typing import cast
 
 from econode.errors import Error, NotReproducible
 from econode.formats.file_list import encode_with_files
-from econode.functions.calls import Call, Delivery, Outcome
+from econode.functions.calls import FunctionCall, FunctionOutcome, SellerResult
 from econode.functions.remote.downloads import Downloads, is_withheld
-from econode.functions.results.comparing import Comparer, compare_deliveries
+from econode.functions.results.comparing import OutcomeComparer, compare_deliveries
 from econode.functions.results.disputes import Disputes
 from econode.functions.results.endings import CallCompleter
 from econode.functions.results.tolerances import Tolerances
-from econode.functions.scheduling.actions import Compare, Dispute, Release
-from econode.functions.scheduling.events import Cause, Compared, Returned, TaskDelivered, Verdict
-from econode.functions.scheduling.model import Item
+from econode.functions.scheduling.actions import Compare, DisputeResult, ReleaseResult
+from econode.functions.scheduling.events import (
+    Cause,
+    CheckVerdict,
+    Compared,
+    Returned,
+    TaskDelivered,
+)
+from econode.functions.scheduling.model import WorkItem
 from econode.functions.termination import start_thread
 
 ACCEPTED = "accepted"
@@ -27,7 +33,8 @@ _REMEDY = 'for work that cannot repeat, use Executor(checks="none")'
 
 
 class Intake:
-    """Handles the scheduler's `Compare`, `Release` and `Dispute` actions. Thread-safe."""
+    """Handles the scheduler's `Compare`, `ReleaseResult` and `DisputeResult` actions.
+    Thread-safe."""
 
     def __init__(
         self,
@@ -41,18 +48,20 @@ class Intake:
         self._disputes = disputes
         self._downloads = downloads
         self._tolerance = tolerances.alike
-        self._comparer = Comparer(endings, tolerances.across)
+        self._comparer = OutcomeComparer(endings, tolerances.across)
         self._dispatcher.on(Compare, self._compare)
-        self._dispatcher.on(Release, self._release)
-        self._dispatcher.on(Dispute, self._dispute)
+        self._dispatcher.on(ReleaseResult, self._release)
+        self._dispatcher.on(DisputeResult, self._dispute)
 
-    def take(self, outcomes: Iterable[tuple[Call, Delivery | Error]], seconds: float) -> None:
+    def take(
+        self, outcomes: Iterable[tuple[FunctionCall, SellerResult | Error]], seconds: float
+    ) -> None:
         """Report the outcomes of one task. `seconds` is the time that each call took."""
         is_checked = self._dispatcher.scheduler.state.policy.checks != "none"
         mismatches = []
-        delivered: dict[tuple[str, str], dict[Item, Delivery]] = {}
+        delivered: dict[tuple[str, str], dict[WorkItem, SellerResult]] = {}
         for call, outcome in outcomes:
-            if isinstance(outcome, Delivery):
+            if isinstance(outcome, SellerResult):
                 label = "" if outcome.checks == ACCEPTED else outcome.checks
                 delivered.setdefault((outcome.executor, label), {})[call] = outcome
             elif not isinstance(outcome, NotReproducible):
@@ -74,28 +83,30 @@ class Intake:
         check = action.check
         self._downloads.fetch(check.result, lambda: check.is_open, partial(self._judge, action))
 
-    def _judge(self, action: Compare, theirs: Outcome | Exception) -> None:
+    def _judge(self, action: Compare, theirs: FunctionOutcome | Exception) -> None:
         make_event = partial(Compared, action.check, len(action.runs))
         if isinstance(theirs, Exception):
-            self._dispatcher.tell(make_event(Verdict.UNFETCHED, theirs))
+            self._dispatcher.tell(make_event(CheckVerdict.UNFETCHED, theirs))
             return
         try:
             event = make_event(
-                self._comparer.judge(cast(Call, action.check.item), theirs, action.runs)
+                self._comparer.judge(cast(FunctionCall, action.check.item), theirs, action.runs)
             )
         except NotReproducible as error:
-            event = make_event(Verdict.DIFFERS, error)
+            event = make_event(CheckVerdict.DIFFERS, error)
         except Exception as error:  # a future that never ends would hang its program
-            event = make_event(Verdict.UNCHECKABLE, error)
+            event = make_event(CheckVerdict.UNCHECKABLE, error)
         self.endings.delete_downloads(theirs.files)  # the node keeps them for the release
         self._dispatcher.tell(event)
 
-    def _release(self, action: Release) -> None:
-        call = cast(Call, action.item)
+    def _release(self, action: ReleaseResult) -> None:
+        call = cast(FunctionCall, action.item)
         on_downloaded = partial(self._complete_call, call, action.label)
         self._downloads.fetch(action.result, lambda: not call.future.done(), on_downloaded)
 
-    def _complete_call(self, call: Call, label: str, outcome: Outcome | Exception) -> None:
+    def _complete_call(
+        self, call: FunctionCall, label: str, outcome: FunctionOutcome | Exception
+    ) -> None:
         if isinstance(outcome, Exception):
             cause = Cause.LOST if is_withheld(outcome) else Cause.FAILED
             self._dispatcher.tell(Returned(call, cause, outcome))
@@ -104,7 +115,7 @@ class Intake:
         else:  # stopping this machine's run may take seconds
             start_thread(self.endings.end, call, replace(outcome, checks=label))
 
-    def _dispute(self, action: Dispute) -> None:
+    def _dispute(self, action: DisputeResult) -> None:
         errors = []
         for item, result in action.results.items():
             is_disputed = item is action.item
@@ -117,10 +128,10 @@ class Intake:
             evidence = (result.executor, is_disputed, difference, _encode(result), ())
             error = NotReproducible("", f"{item.workload.name}: {detail}", *evidence)
             error.remedy = _REMEDY
-            errors.append((cast(Call, item), error))
+            errors.append((cast(FunctionCall, item), error))
         rivals = {peer: _encode(result) for peer, result in action.rivals.items()}
-        self._disputes.settle(errors, {cast(Call, action.item): rivals})
+        self._disputes.settle(errors, {cast(FunctionCall, action.item): rivals})
 
 
-def _encode(result: Delivery) -> bytes:
+def _encode(result: SellerResult) -> bytes:
     return encode_with_files(result.files, result.body)

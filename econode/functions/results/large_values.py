@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from econode.errors import FunctionFailed
-from econode.functions.calls import Outcome
+from econode.functions.calls import FunctionOutcome
 from econode.runtime.replies import STORED
 from econode.values import InvalidValue
 from econode.values.tree import LABEL, decode_tree, encode_tree
@@ -21,7 +21,7 @@ def has_value_in_file(body: bytes | memoryview) -> bool:
     return body[_TEXT_START : _TEXT_START + len(_STORED_PREFIX)] == _STORED_PREFIX
 
 
-def restore_value(outcome: Outcome) -> Outcome:
+def restore_value(outcome: FunctionOutcome) -> FunctionOutcome:
     """Return the outcome with its whole reply, and delete the value's file.
 
     Raises FunctionFailed or OSError.

@@ -33,7 +33,7 @@ _EVENT_SHAPES = {
 }
 
 
-class Notes(NamedTuple):
+class CallNotes(NamedTuple):
     """The notes on one call.
 
     `drew` is True if the call used its random seed, and `unloaded` if it failed before the function
@@ -67,7 +67,7 @@ class Notes(NamedTuple):
     """Whether the seller could see all failures."""
 
 
-def parse_notes(raw: Any = None) -> Notes:
+def parse_notes(raw: Any = None) -> CallNotes:
     """Parse untrusted notes, dropping the parts that are malformed or exceed their limits."""
 
     def get(key: str, kind: type) -> Any:
@@ -85,7 +85,7 @@ def parse_notes(raw: Any = None) -> Notes:
                 break
             output.append(event)
     files = islice(get("left", dict).items(), LEFT_FILES_MAX + 1)
-    return Notes(
+    return CallNotes(
         output=tuple(output),
         read=_filter_by_shape(get("read", list)[: 2 * NOTES_MAX], [str, str]),
         left=_filter_by_shape(list(files), [str, bytes], [str, type(None)]),

@@ -11,10 +11,10 @@ import shutil
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from econode.functions.calls import Call
+from econode.functions.calls import FunctionCall
 from econode.functions.capture import modules, shared_state, sources
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.results.notes import Notes
+from econode.functions.results.notes import CallNotes
 from econode.runtime import failures
 
 _MODULE = re.compile(r"\w+(\.\w+){0,15}")
@@ -38,7 +38,7 @@ class MissingResource(NamedTuple):
 
 
 def find_missing_resources(
-    call: Call, notes: Notes, rules: OfferRules
+    call: FunctionCall, notes: CallNotes, rules: OfferRules
 ) -> Iterator[MissingResource]:
     for kind, name in notes.failures:
         lack = None
@@ -56,7 +56,7 @@ def find_missing_resources(
             yield lack
 
 
-def _judge_import(call: Call, name: str, *, is_optional: bool) -> MissingResource | None:
+def _judge_import(call: FunctionCall, name: str, *, is_optional: bool) -> MissingResource | None:
     program = call.program
     # With other packages than this machine has, the function could not have run here.
     if program.packages is None or (is_optional and name in program.absent_modules):
@@ -78,7 +78,7 @@ def _judge_import(call: Call, name: str, *, is_optional: bool) -> MissingResourc
 
 
 def _judge_read(
-    call: Call, name: str, rules: OfferRules, *, has_failed: bool
+    call: FunctionCall, name: str, rules: OfferRules, *, has_failed: bool
 ) -> MissingResource | None:
     path = os.path.normpath(os.path.join(call.context.folder, name))
     # A listed file was in the sandbox, until the call itself removed it.
@@ -90,7 +90,7 @@ def _judge_read(
     return MissingResource(reason, has_failed and call.reads.predates_submission(path))
 
 
-def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
+def explain_missing(call: FunctionCall, name: str, rules: OfferRules) -> str:
     """Say why a seller lacked a file that exists on this machine."""
     quoted = repr(name[:200])
     if is_offered(call, name, rules):
@@ -108,18 +108,18 @@ def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
     return f"reads {quoted}, which other machines lack ({remedy})"
 
 
-def _needs_container(call: Call, name: str) -> bool:
+def _needs_container(call: FunctionCall, name: str) -> bool:
     """Whether `name` is an absolute path in the buyer's folder, which only a container has."""
     return name.startswith(f"{call.context.folder}/")
 
 
-def is_offered(call: Call, name: str, rules: OfferRules) -> bool:
+def is_offered(call: FunctionCall, name: str, rules: OfferRules) -> bool:
     folder = call.context.folder
     path = os.path.normpath(os.path.join(folder, name))
     return not os.path.isabs(name) and folder == rules.folder and rules.is_offered(path)
 
 
-def judge_write(call: Call, name: str) -> MissingResource | None:
+def judge_write(call: FunctionCall, name: str) -> MissingResource | None:
     path = os.path.normpath(os.path.join(call.context.folder, name))
     if not os.path.isdir(os.path.dirname(path)):
         return None
@@ -131,7 +131,7 @@ def judge_write(call: Call, name: str) -> MissingResource | None:
     return MissingResource(f"writes {name[:200]!r}, which a partner cannot ({remedy})")
 
 
-def _judge_start(call: Call, name: str) -> MissingResource | None:
+def _judge_start(call: FunctionCall, name: str) -> MissingResource | None:
     program = os.path.join(call.context.folder, name) if "/" in name else name
     if not shutil.which(program, path=call.context.variables.get("PATH")):
         return None

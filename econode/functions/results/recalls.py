@@ -13,7 +13,7 @@ from functools import partial
 from weakref import WeakKeyDictionary
 
 from econode.errors import NotReproducible
-from econode.functions.calls import OWN, Call, CallFuture, Outcome, Program
+from econode.functions.calls import OWN, CallFuture, FunctionCall, FunctionOutcome, PickledFunction
 from econode.functions.scheduling.actions import Recall
 
 _REMEDY = "discard that function's results, and run it again"
@@ -23,17 +23,17 @@ _REMEDY = "discard that function's results, and run it again"
 class _Receipt:
     """A seller's unchecked result. While it can be taken back, `repeat` computes it again."""
 
-    program: Program
+    program: PickledFunction
     seller: str
-    repeat: Call | None = None
+    repeat: FunctionCall | None = None
     is_read: bool = False
 
 
-def _is_covered(recall: Recall, program: Program, seller: str) -> bool:
+def _is_covered(recall: Recall, program: PickledFunction, seller: str) -> bool:
     return recall.workload in (None, program) and recall.peer in (None, seller)
 
 
-def is_unchecked(outcome: Outcome) -> bool:
+def is_unchecked(outcome: FunctionOutcome) -> bool:
     return outcome.checks != OWN and not outcome.checks.startswith("all")
 
 
@@ -42,15 +42,15 @@ class Recalls:
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
-        self._used = Counter[tuple[Program, str]]()
+        self._used = Counter[tuple[PickledFunction, str]]()
         """The results that cannot be taken back, by their function and their seller."""
         self._unread: WeakKeyDictionary[CallFuture, _Receipt] = WeakKeyDictionary()
         self._recalls: list[Recall] = []
-        self._sources: set[tuple[Program, str]] = set()
+        self._sources: set[tuple[PickledFunction, str]] = set()
         """Each function, with each seller that has delivered unchecked results of it."""
-        self._unreported: dict[Program, BaseException] = {}
+        self._unreported: dict[PickledFunction, BaseException] = {}
 
-    def is_recalled(self, program: Program, seller: str) -> bool:
+    def is_recalled(self, program: PickledFunction, seller: str) -> bool:
         """Whether a result that was on its way during a recall must not be used."""
         with self._lock:
             return any(_is_covered(recall, program, seller) for recall in self._recalls)
@@ -60,7 +60,9 @@ class Recalls:
         with self._lock:
             return {seller for x, seller in self._sources if _is_covered(recall, x, seller)}
 
-    def deliver(self, call: Call, seller: str, has_files: bool, complete: partial[None]) -> None:
+    def deliver(
+        self, call: FunctionCall, seller: str, has_files: bool, complete: partial[None]
+    ) -> None:
         """Have `complete` put an unchecked result into the call's future, and follow it there.
 
         It counts as used meanwhile: the future's callbacks must not wait for a repetition.
@@ -90,12 +92,14 @@ class Recalls:
             if self._unread.pop(future, None):
                 self._count(receipt, 1)
 
-    def recall(self, recall: Recall, can_repeat: bool) -> list[tuple[CallFuture, Call | None]]:
+    def recall(
+        self, recall: Recall, can_repeat: bool
+    ) -> list[tuple[CallFuture, FunctionCall | None]]:
         """The futures whose results were taken back, each with the call to submit for it.
 
         Unless the Executor `can_repeat` calls, those futures get the error.
         """
-        taken: list[tuple[CallFuture, Call | None]] = []
+        taken: list[tuple[CallFuture, FunctionCall | None]] = []
         with self._lock:
             workload = recall.workload
             # With `local=0`, a seller that was not proved wrong keeps its work.
@@ -120,21 +124,21 @@ class Recalls:
     def _has_recall(self, recall: Recall) -> bool:
         return any(known[:2] == recall[:2] for known in self._recalls)
 
-    def _note_error(self, recall: Recall, program: Program, seller: str) -> None:
+    def _note_error(self, recall: Recall, program: PickledFunction, seller: str) -> None:
         count = sum(x for key, x in self._used.items() if key[0] is program)
         used = f"{count} of the unchecked results of {program.name} were used before"
         self._unreported.setdefault(program, _make_error(recall, seller, used))
 
-    def find_error(self, program: Program) -> BaseException | None:
+    def find_error(self, program: PickledFunction) -> BaseException | None:
         """The error that the program has yet to get for this function."""
         return self._unreported.get(program)
 
-    def watch(self, call: Call, error: BaseException) -> None:
+    def watch(self, call: FunctionCall, error: BaseException) -> None:
         """Note when the program reads this error of a call, which is about to fail with it."""
         if error is self._unreported.get(call.program):
             call.future.on_read = partial(self._note_reported, call.program)
 
-    def _note_reported(self, program: Program, _: CallFuture) -> None:
+    def _note_reported(self, program: PickledFunction, _: CallFuture) -> None:
         with self._lock:
             self._unreported.pop(program, None)
 
@@ -152,7 +156,7 @@ class Recalls:
             raise errors[0]
 
 
-def _make_repeat(call: Call) -> Call:
+def _make_repeat(call: FunctionCall) -> FunctionCall:
     return replace(
         call,
         reads=copy(call.reads),

@@ -2,7 +2,7 @@
 
 A seller's sandbox may lack a file, a variable or a program that the function uses, and then gives
 another result than plain Python. The call is then sent home, that is, queued for this machine. Its
-`Program` (the pickled function) may be pinned, so that all its calls run here.
+`PickledFunction` (the pickled function) may be pinned, so that all its calls run here.
 
 A call is one run of a function that was submitted to an Executor. Its reply holds the value or the
 exception, and notes on the files, variables and programs that the call used.
@@ -16,11 +16,11 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from econode.errors import Error, FunctionFailed
-from econode.functions.calls import OWN, Call, Outcome, Program
+from econode.functions.calls import OWN, FunctionCall, FunctionOutcome, PickledFunction
 from econode.functions.capture import offer
 from econode.functions.capture.offer_rules import OfferRules
 from econode.functions.dispatcher import Dispatcher
-from econode.functions.results.decoding import Reply
+from econode.functions.results.decoding import DecodedReply
 from econode.functions.results.notes import replace_unprintable
 from econode.functions.results.partner_failures import (
     MissingResource,
@@ -75,11 +75,16 @@ class Review:
         self._rules = rules
         self._variables = {"TZ", *variables}
 
-    def trusts(self, outcome: Outcome) -> bool:
+    def trusts(self, outcome: FunctionOutcome) -> bool:
         return outcome.checks == OWN or outcome.executor in self._trusted
 
     def accept_or_requeue(
-        self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True
+        self,
+        call: FunctionCall,
+        outcome: FunctionOutcome,
+        reply: DecodedReply,
+        *,
+        is_new: bool = True,
     ) -> bool:
         """Whether the reply is final. If it is not, the call has been queued for another run.
 
@@ -112,12 +117,14 @@ class Review:
             )
         return self._review_remote(call, program, outcome, reply)
 
-    def list_missing_resources(self, call: Call, reply: Reply) -> list[MissingResource]:
+    def list_missing_resources(
+        self, call: FunctionCall, reply: DecodedReply
+    ) -> list[MissingResource]:
         """List the things that a seller's run has failed to get, although this machine has them."""
         return list(find_missing_resources(call, reply.notes, self._rules))
 
     def _review_missing_resources(
-        self, call: Call, reply: Reply, lacks: list[MissingResource]
+        self, call: FunctionCall, reply: DecodedReply, lacks: list[MissingResource]
     ) -> bool:
         """Send the call again with the missing packages, or else keep its program on this machine.
         Returns False if the call has been queued."""
@@ -134,7 +141,7 @@ class Review:
             self.mark_machine_dependent(program, lack.reason)
         return True
 
-    def _review_unsent_files(self, call: Call, reply: Reply, seller: str) -> bool:
+    def _review_unsent_files(self, call: FunctionCall, reply: DecodedReply, seller: str) -> bool:
         if not (reason := offer.handle_missing_files(call, reply.missing or (), seller)):
             self._dispatch(Returned(call))
             return False
@@ -145,7 +152,9 @@ class Review:
             self._fail_waiting(call.program, reply.error)
         return not call.program.runs_here
 
-    def _review_own(self, call: Call, program: Program, reply: Reply) -> None:
+    def _review_own(
+        self, call: FunctionCall, program: PickledFunction, reply: DecodedReply
+    ) -> None:
         if not call.failure:
             return
         if reply.raised and call.failure.startswith(f"{reply.raised}:"):
@@ -156,7 +165,7 @@ class Review:
                 hint = f"; partners lack {name!r} ({_OFFER_FILES_HINT})"
             self.pin_locally(program, f"fails in a sandbox ({call.failure}){hint}")
 
-    def _find_unoffered_file(self, call: Call, message: str) -> str:
+    def _find_unoffered_file(self, call: FunctionCall, message: str) -> str:
         """Return a local file that an error message mentions, provided that the user has offered no
         files to sellers. Otherwise return an empty string."""
         words = () if self._rules.roots else _FILE_NAME.findall(message[:_MESSAGE_CHARS])
@@ -164,7 +173,13 @@ class Review:
             (word for word in words if os.path.isfile(os.path.join(call.context.folder, word))), ""
         )
 
-    def _review_remote(self, call: Call, program: Program, outcome: Outcome, reply: Reply) -> bool:
+    def _review_remote(
+        self,
+        call: FunctionCall,
+        program: PickledFunction,
+        outcome: FunctionOutcome,
+        reply: DecodedReply,
+    ) -> bool:
         is_pickle_refused = reply.unsendable is not None and reply.error is not None
         if is_pickle_refused and self._trusted:
             self._dispatch(SellerExcluded(program, outcome.executor, "is not trusted with pickles"))
@@ -190,7 +205,7 @@ class Review:
             )
         return True
 
-    def _is_doubtful(self, program: Program, reply: Reply) -> bool:
+    def _is_doubtful(self, program: PickledFunction, reply: DecodedReply) -> bool:
         """Whether the sandbox or the seller may have caused a call's failure.
 
         If this machine runs the function too, any class of exception is doubtful until the function
@@ -201,7 +216,7 @@ class Review:
         is_suspicious = is_lacking or is_new_error or reply.notes.unloaded or reply.is_unreadable
         return reply.error is not None and is_suspicious
 
-    def may_differ(self, call: Call, reply: Reply) -> bool:
+    def may_differ(self, call: FunctionCall, reply: DecodedReply) -> bool:
         """Whether the reply shows a reason for which a sandbox and this machine may disagree."""
         program = call.program
         if (
@@ -212,12 +227,12 @@ class Review:
             return True
         return reply.missing is not None or self._is_doubtful(program, reply)
 
-    def mark_machine_dependent(self, program: Program, reason: str) -> None:
+    def mark_machine_dependent(self, program: PickledFunction, reason: str) -> None:
         """Record that a program's results depend on this machine, and keep its calls here."""
         program.reads_here = True
         self.pin_locally(program, reason, _MAY_DIFFER)
 
-    def note_unsent_variable(self, call: Call) -> None:
+    def note_unsent_variable(self, call: FunctionCall) -> None:
         """Act on a variable that a new call names. Checks go on if only sellers can run it."""
         program = call.program
         if not program.reads_here:
@@ -225,7 +240,7 @@ class Review:
             self.pin_locally(program, _explain_variable(call.unsent_variable), _MAY_DIFFER)
 
     def pin_locally(
-        self, program: Program, reason: str, otherwise: str = "", topic: str = ""
+        self, program: PickledFunction, reason: str, otherwise: str = "", topic: str = ""
     ) -> None:
         """Keep a program's calls on this machine if it can run them, and warn the user with the
         reason `reason`. If it cannot run them, the warning ends with `otherwise`."""
@@ -238,15 +253,15 @@ class Review:
         )
         self._dispatch(KeptHome(program, reason))
 
-    def requeue_locally(self, call: Call) -> None:
+    def requeue_locally(self, call: FunctionCall) -> None:
         self._dispatch(Returned(call, Cause.NEEDS_HOME))
 
-    def _fail_waiting(self, program: Program, error: BaseException) -> None:
+    def _fail_waiting(self, program: PickledFunction, error: BaseException) -> None:
         """Fail the program's waiting calls, which would cost credits and fail like the first."""
         failed = FunctionFailed(f"not run, since the first call of {program.name} failed: {error}")
         self._dispatch(WaitingFailed(program, failed))
 
-    def _explain_reads(self, call: Call, reply: Reply) -> str:
+    def _explain_reads(self, call: FunctionCall, reply: DecodedReply) -> str:
         for kind, name in sorted(reply.notes.read, key=lambda note: note[0] != WRITE):
             if name in reply.notes.removed:  # `Arrivals` decides on those
                 continue
@@ -267,7 +282,7 @@ class Review:
                 return f"uses {replace_unprintable(name[:60])}, which a partner cannot give it"
         return ""
 
-    def _explain_path(self, call: Call, kind: str, name: str) -> str:
+    def _explain_path(self, call: FunctionCall, kind: str, name: str) -> str:
         folder = call.context.folder
         quoted = repr(name[:200])
         path = os.path.normpath(os.path.join(folder, name))
@@ -292,7 +307,7 @@ def _explain_variable(name: str) -> str:
     return f"reads the variable {quoted}, which travels only with `env=[{quoted}]`"
 
 
-def _add_packages(program: Program, lacks: list[MissingResource]) -> bool:
+def _add_packages(program: PickledFunction, lacks: list[MissingResource]) -> bool:
     """Add the missing packages to a program's lock, or at least those that it cannot do without.
     Returns whether any will be there when the call is sent again."""
     wanted = {name for lack in lacks for name in lack.packages}

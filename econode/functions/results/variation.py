@@ -12,8 +12,8 @@ from functools import partial
 from itertools import chain
 
 from econode.errors import FunctionFailed
-from econode.functions.calls import Call, Outcome
-from econode.functions.local.own_machine import Interrupted, OwnWorker
+from econode.functions.calls import FunctionCall, FunctionOutcome
+from econode.functions.local.own_machine import LocalRunInterrupted, OwnWorker
 from econode.functions.results.archives import Blob
 from econode.functions.results.arrivals import list_written
 from econode.functions.results.decoding import decode_result
@@ -32,8 +32,8 @@ _FILE_CLOCK_LAG_SECONDS = 0.02
 
 
 def study(
-    worker: OwnWorker, call: Call, endings: CallCompleter, tolerance: float
-) -> tuple[Outcome, bool]:
+    worker: OwnWorker, call: FunctionCall, endings: CallCompleter, tolerance: float
+) -> tuple[FunctionOutcome, bool]:
     """Run a call twice, and add the parts that differ to its function's `variation`.
 
     Returns the first run's outcome, and whether the runs agree in all other parts. Raises
@@ -57,7 +57,7 @@ def study(
             call.program.keeps_history |= bool(_describe_first_difference(changes))
             if _has_hit_time_limit(first, second, third, tolerance):
                 variation = variation._replace(is_total=True)
-    except Interrupted:
+    except LocalRunInterrupted:
         raise
     except FunctionFailed:  # the first run can still show that a seller is wrong
         return first, False
@@ -74,7 +74,9 @@ def study(
     return first, not call.program.keeps_history
 
 
-def _has_hit_time_limit(first: Outcome, skewed: Outcome, last: Outcome, tolerance: float) -> bool:
+def _has_hit_time_limit(
+    first: FunctionOutcome, skewed: FunctionOutcome, last: FunctionOutcome, tolerance: float
+) -> bool:
     """Whether the value changed only while the clocks jumped. Its varying part is then likely to be
     the answer itself, and no timing."""
     compare = partial(Differ(tolerance).compare_bodies, first.body)
@@ -82,7 +84,7 @@ def _has_hit_time_limit(first: Outcome, skewed: Outcome, last: Outcome, toleranc
 
 
 def find_variation(
-    call: Call, first: Outcome, second: Outcome, tolerance: float
+    call: FunctionCall, first: FunctionOutcome, second: FunctionOutcome, tolerance: float
 ) -> Variation | None:
     """Compare two runs on this machine. Returns None if they do not correspond part by part, as
     when only one has raised an exception."""
@@ -106,7 +108,7 @@ def _merge(known: Variation, new: Variation) -> Variation:
     )
 
 
-def list_files(call: Call, outcome: Outcome) -> dict[str, Blob]:
+def list_files(call: FunctionCall, outcome: FunctionOutcome) -> dict[str, Blob]:
     """The files that a run in a sandbox, or an imitation of one, has written."""
     written = list_written(outcome, decode_result(call, outcome).notes)
     return {name: content or b"" for name, content in written.items() if not name.endswith("/")}

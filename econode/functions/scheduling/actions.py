@@ -1,27 +1,28 @@
-"""The actions that `Scheduler.handle` returns. Each docstring names the event that answers it."""
+"""The actions that `FunctionScheduler.handle` returns. Each docstring names the event that answers
+it."""
 
 from typing import Any, NamedTuple
 
-from econode.functions.scheduling.model import Check, Item, Pack, Run, Workload
+from econode.functions.scheduling.model import DirectPack, LocalRun, SecondRun, WorkItem, Workload
 
 
 class StartRun(NamedTuple):
-    """Run an item on this machine: `Ended` unless it is an imitation, then `RunEnded`."""
+    """Run an item on this machine: `ItemEnded` unless it is an imitation, then `RunEnded`."""
 
-    run: Run
+    run: LocalRun
 
 
 class StopRun(NamedTuple):
     """Nothing needs this run any more. It still ends with `RunEnded`."""
 
-    run: Run
+    run: LocalRun
 
 
 class SendPack(NamedTuple):
     """`PackEnded`. The pack may wait `patience_s` for a worker, and be billed for `allowance_s`.
     It is not worth sending if the credits pay for less than `least_s`."""
 
-    pack: Pack
+    pack: DirectPack
     allowance_s: float
     patience_s: float
     least_s: float
@@ -30,43 +31,43 @@ class SendPack(NamedTuple):
 class CancelPack(NamedTuple):
     """Nothing needs this pack any more. It still ends with `PackEnded`."""
 
-    pack: Pack
+    pack: DirectPack
 
 
 class PutInTask(NamedTuple):
     """`TaskDelivered` or `Returned`."""
 
-    item: Item
+    item: WorkItem
 
 
 class Compare(NamedTuple):
     """Compare a seller's result with this machine's runs so far, which may be none: `Compared`."""
 
-    check: Check
-    runs: tuple[Run, ...]
+    check: SecondRun
+    runs: tuple[LocalRun, ...]
 
 
-class Release(NamedTuple):
-    """Use a seller's result, and stop this machine's run of the item: `Ended` or `Returned`."""
+class ReleaseResult(NamedTuple):
+    """Use a seller's result, and stop this machine's run of the item: `ItemEnded` or `Returned`."""
 
-    item: Item
+    item: WorkItem
     result: Any
     label: str
 
 
-class Dispute(NamedTuple):
-    """Other sellers (`rivals`) contradict the result of `item`, and none has a majority: `Ended` or
-    `Returned` for each of the pack's `results`."""
+class DisputeResult(NamedTuple):
+    """Other sellers (`rivals`) contradict the result of `item`, and none has a majority:
+    `ItemEnded` or `Returned` for each of the pack's `results`."""
 
-    results: dict[Item, Any]
-    item: Item
+    results: dict[WorkItem, Any]
+    item: WorkItem
     rivals: dict[str, Any]
 
 
-class Fail(NamedTuple):
-    """`Ended`."""
+class FailItem(NamedTuple):
+    """`ItemEnded`."""
 
-    item: Item
+    item: WorkItem
     error: BaseException
 
 
@@ -102,9 +103,9 @@ Action = (
     | CancelPack
     | PutInTask
     | Compare
-    | Release
-    | Dispute
-    | Fail
+    | ReleaseResult
+    | DisputeResult
+    | FailItem
     | Distrust
     | Recall
     | Warn

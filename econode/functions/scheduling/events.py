@@ -1,4 +1,4 @@
-"""The events that a driver passes to `Scheduler.handle`.
+"""The events that a driver passes to `FunctionScheduler.handle`.
 
 This machine and the sellers work at the same time, so news about an item may come late or twice.
 An event that no longer fits changes nothing.
@@ -8,11 +8,18 @@ from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
-from econode.functions.scheduling.model import Check, Item, Pack, Run, Stage, Workload
+from econode.functions.scheduling.model import (
+    DirectPack,
+    ItemStage,
+    LocalRun,
+    SecondRun,
+    WorkItem,
+    Workload,
+)
 
 
 class Tick(NamedTuple):
-    """Time has passed. It is due at `Scheduler.wake_s`."""
+    """Time has passed. It is due at `FunctionScheduler.wake_s`."""
 
 
 class Submitted(NamedTuple):
@@ -23,22 +30,22 @@ class Submitted(NamedTuple):
     """
 
     workload: Workload
-    item: Item
+    item: WorkItem
     has_more: bool = False
-    stage: Stage = Stage.WAITING
+    stage: ItemStage = ItemStage.WAITING
 
 
-class Ended(NamedTuple):
+class ItemEnded(NamedTuple):
     """An item has its result or error, or was cancelled."""
 
-    item: Item
+    item: WorkItem
     has_succeeded_away: bool = False
 
 
 class Reserved(NamedTuple):
     """The driver is about to end an item, so this machine must not begin it."""
 
-    item: Item
+    item: WorkItem
 
 
 class Cause(Enum):
@@ -61,7 +68,7 @@ class Returned(NamedTuple):
     """An item from a task, or one whose result was released, needs another run. It fails with
     `error` if it can have none."""
 
-    item: Item
+    item: WorkItem
     cause: Cause = Cause.AGAIN
     error: BaseException | None = None
 
@@ -69,7 +76,7 @@ class Returned(NamedTuple):
 class RunEnded(NamedTuple):
     """A run on this machine is over. `outcome` is None if it was stopped."""
 
-    run: Run
+    run: LocalRun
     outcome: Any
 
 
@@ -85,7 +92,7 @@ class WaitingFailed(NamedTuple):
     error: BaseException
 
 
-class Quote(NamedTuple):
+class ListedSeller(NamedTuple):
     """A seller as the node lists it. With 0 `slots` it takes only tasks, and `note` says why."""
 
     peer: str
@@ -100,7 +107,7 @@ class Quote(NamedTuple):
 class SellersListed(NamedTuple):
     """`is_trading` says whether tasks can be opened."""
 
-    quotes: Sequence[Quote]
+    quotes: Sequence[ListedSeller]
     is_trading: bool = True
 
 
@@ -127,7 +134,7 @@ class SellerExcluded(NamedTuple):
     reason: str
 
 
-class Fault(Enum):
+class PackFault(Enum):
     """Why a pack, or one of its items, has no result."""
 
     ITEM = auto()
@@ -141,16 +148,17 @@ class Fault(Enum):
     CANCELLED = auto()
 
 
-class Failed(NamedTuple):
-    fault: Fault
+class PackFailed(NamedTuple):
+    fault: PackFault
     detail: str = ""
 
 
 class PackEnded(NamedTuple):
-    """`answers` has a result, a `Failed`, or None (not run) for each item; or one `Failed`."""
+    """`answers` has a result, a `PackFailed`, or None (not run) for each item; or one
+    `PackFailed`."""
 
-    pack: Pack
-    answers: list[Any] | Failed
+    pack: DirectPack
+    answers: list[Any] | PackFailed
     credits: float = 0.0
     billed_s: float = 0.0
     allowance_s: float = 0.0
@@ -172,12 +180,12 @@ class TaskDelivered(NamedTuple):
     """`label` names the checks that other sellers have made, and is empty if there were none."""
 
     peer: str
-    results: Mapping[Item, Any]
+    results: Mapping[WorkItem, Any]
     label: str
     item_s: float
 
 
-class Verdict(Enum):
+class CheckVerdict(Enum):
     PASSED = auto()
     DIFFERS = auto()
     NEEDS_RUN = auto()
@@ -195,16 +203,16 @@ class Verdict(Enum):
 class Compared(NamedTuple):
     """The answer to `Compare`, which has looked at so many `runs`."""
 
-    check: Check
+    check: SecondRun
     runs: int
-    verdict: Verdict
+    verdict: CheckVerdict
     error: BaseException | None = None
 
 
 Event = (
     Tick
     | Submitted
-    | Ended
+    | ItemEnded
     | Reserved
     | Returned
     | RunEnded

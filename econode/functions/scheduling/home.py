@@ -6,8 +6,14 @@ seller has, but only if that is expected to end sooner.
 
 from math import ceil, inf
 
-from econode.functions.scheduling.model import Item, Placement, Run, Stage, Workload
-from econode.functions.scheduling.state import State
+from econode.functions.scheduling.model import (
+    AllowedMachines,
+    ItemStage,
+    LocalRun,
+    WorkItem,
+    Workload,
+)
+from econode.functions.scheduling.state import SchedulerState
 
 _START_SECONDS = 1.0
 """The assumed delay of a seller that has not answered yet."""
@@ -15,26 +21,26 @@ _DELAY_SHARE_MAX = 0.07
 """Waiting for an overdue seller may make a job longer than at home alone by this share."""
 
 
-def start_next(state: State) -> bool:
+def start_next(state: SchedulerState) -> bool:
     """Start a run on an idle worker. Returns False if there is nothing worth running."""
     workloads = [workload for workload in state.workloads if workload.runs_here]
-    workloads.sort(key=lambda workload: workload.placement is not Placement.HOME)
+    workloads.sort(key=lambda workload: workload.placement is not AllowedMachines.HOME)
     for waiting in (state.local_only, *(workload.waiting for workload in workloads)):
         if waiting:
-            state.start_run(Run(next(iter(waiting)), state.now))
+            state.start_run(LocalRun(next(iter(waiting)), state.now))
             return True
     for workload in workloads:
         if workload.out and (item := _find_repeat(state, workload)):
-            state.start_run(Run(item, state.now, is_alone=False))
+            state.start_run(LocalRun(item, state.now, is_alone=False))
             return True
     return False
 
 
-def _find_repeat(state: State, workload: Workload) -> Item | None:
+def _find_repeat(state: SchedulerState, workload: Workload) -> WorkItem | None:
     burst = workload.burst
     burst.idle_since_s = min(burst.idle_since_s, state.now)
     local_run_s = workload.timing.local_call_s or workload.timing.call_s
-    if local_run_s is None or workload.placement is Placement.HOME:
+    if local_run_s is None or workload.placement is AllowedMachines.HOME:
         return next(reversed(workload.out))
     if state.now >= burst.next_repeat_at_s:
         # This machine may idle for the time that sellers have saved it, and a little more.
@@ -58,9 +64,11 @@ def _find_repeat(state: State, workload: Workload) -> Item | None:
     return None
 
 
-def _estimate_end(item: Item, local_run_s: float) -> float:
+def _estimate_end(item: WorkItem, local_run_s: float) -> float:
     if item.pack is None:
-        return item.since_s + (local_run_s + _START_SECONDS if item.stage is Stage.IN_TASK else 0.0)
+        return item.since_s + (
+            local_run_s + _START_SECONDS if item.stage is ItemStage.IN_TASK else 0.0
+        )
     account = item.pack.account
     if account.item_s is None:
         return (

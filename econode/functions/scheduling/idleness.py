@@ -4,13 +4,20 @@ from collections import defaultdict
 from typing import NamedTuple
 
 from econode.functions.scheduling import sending
-from econode.functions.scheduling.model import Fitness, Placement, Presence, Seller, Stage, Workload
-from econode.functions.scheduling.state import State
+from econode.functions.scheduling.model import (
+    AllowedMachines,
+    Fitness,
+    ItemStage,
+    ScheduledSeller,
+    SellerPresence,
+    Workload,
+)
+from econode.functions.scheduling.state import SchedulerState
 
 _NO_WORK = "too few calls were waiting"
 
 
-class Idle(NamedTuple):
+class IdleShare(NamedTuple):
     """The `share` of a seller's slot time during the job that was idle for one reason."""
 
     share: float
@@ -21,11 +28,11 @@ class Idle(NamedTuple):
 class Idleness:
     """Tracks sellers' idle time. `seconds` is the time during which the job has had open items."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: SchedulerState) -> None:
         self._state = state
         self._since_s = 0.0
         self._is_active = False
-        self._current: list[Idle] = []
+        self._current: list[IdleShare] = []
         self._idle_s: defaultdict[tuple[str, str], float] = defaultdict(float)
         self._observed_s: defaultdict[str, float] = defaultdict(float)
         self.seconds = 0.0
@@ -46,28 +53,28 @@ class Idleness:
             workload = max(state.workloads, key=lambda workload: len(workload.waiting))
             self._current = [self._explain(workload, seller) for seller in state.sellers.values()]
 
-    def list_idle(self) -> list[Idle]:
+    def list_idle(self) -> list[IdleShare]:
         """List the reasons, the largest share first."""
         shares = (
-            Idle(seconds / self._observed_s[peer], peer, reason)
+            IdleShare(seconds / self._observed_s[peer], peer, reason)
             for (peer, reason), seconds in self._idle_s.items()
             if seconds
         )
         return sorted(shares, reverse=True)
 
-    def _explain(self, workload: Workload, seller: Seller) -> Idle:
+    def _explain(self, workload: Workload, seller: ScheduledSeller) -> IdleShare:
         last_sent = next(reversed(workload.out), None)
-        if last_sent is not None and last_sent.stage is Stage.IN_TASK:
-            return Idle(0.0, seller.peer, "")  # the scheduler does not know a task's seller
+        if last_sent is not None and last_sent.stage is ItemStage.IN_TASK:
+            return IdleShare(0.0, seller.peer, "")  # the scheduler does not know a task's seller
         share = max(0.0, 1 - seller.pack_count / max(1, seller.slots))
-        return Idle(share, seller.peer, self._find_reason(workload, seller))
+        return IdleShare(share, seller.peer, self._find_reason(workload, seller))
 
-    def _find_reason(self, workload: Workload, seller: Seller) -> str:
+    def _find_reason(self, workload: Workload, seller: ScheduledSeller) -> str:
         state = self._state
         account = state.get_account(workload, seller.peer)
-        if workload.placement is not Placement.ANYWHERE:
+        if workload.placement is not AllowedMachines.ANYWHERE:
             return f"{workload.name} {workload.reason}"
-        if seller.presence is not Presence.ACTIVE:
+        if seller.presence is not SellerPresence.ACTIVE:
             return seller.reason
         if account.fitness is not Fitness.FIT:
             return f"it {account.reason}"

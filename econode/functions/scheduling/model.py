@@ -1,7 +1,7 @@
 """The things that the scheduler keeps track of. Only modules of `scheduling` change their fields.
 
 The scheduler does not know what the work is. Its driver derives its own types from `Workload` and
-`Item`, and results are opaque values that the scheduler passes on.
+`WorkItem`, and results are opaque values that the scheduler passes on.
 """
 
 from collections import OrderedDict
@@ -46,7 +46,7 @@ class Variation(NamedTuple):
     """Whether returned files vary. Sellers' results hold only the digests of those files."""
 
 
-class Placement(Enum):
+class AllowedMachines(Enum):
     """Where a workload's items may run."""
 
     ANYWHERE = auto()
@@ -56,7 +56,7 @@ class Placement(Enum):
     NOWHERE = auto()
 
 
-class Presence(Enum):
+class SellerPresence(Enum):
     """Whether a seller gets packs."""
 
     ACTIVE = auto()
@@ -75,7 +75,7 @@ class Fitness(Enum):
     EXCLUDED = auto()
 
 
-class Stage(Enum):
+class ItemStage(Enum):
     """How far an item has come at the sellers. This machine may be running it meanwhile."""
 
     NEW = auto()
@@ -92,7 +92,7 @@ class Stage(Enum):
     ENDED = auto()
 
 
-class Checker(Enum):
+class CheckerKind(Enum):
     HOME = auto()
     SELLER = auto()
 
@@ -121,7 +121,7 @@ class Workload:
     home_reason: str = ""
     """Why the items may never leave this machine, if that is known from the start."""
 
-    placement: Placement = field(default=Placement.ANYWHERE, init=False)
+    placement: AllowedMachines = field(default=AllowedMachines.ANYWHERE, init=False)
     reason: str = field(default="", init=False)
     error: BaseException | None = field(default=None, init=False)
     """Set once sellers' results can no longer be used."""
@@ -133,23 +133,24 @@ class Workload:
     first_task_s: float = field(default=inf, init=False)
     no_tasks_until_s: float = field(default=0.0, init=False)
     variation: Variation = field(default=Variation(), init=False)
-    """The parts of results that differ between runs. The driver finds them in a `Run.is_study`."""
+    """The parts of results that differ between runs. The driver finds them in a
+    `LocalRun.is_study`."""
     timing: Timing = field(default_factory=Timing, init=False)
     burst: Burst = field(default_factory=Burst, init=False)
-    waiting: "OrderedDict[Item, None]" = field(default_factory=OrderedDict, init=False)
-    out: "dict[Item, None]" = field(default_factory=dict, init=False)
+    waiting: "OrderedDict[WorkItem, None]" = field(default_factory=OrderedDict, init=False)
+    out: "dict[WorkItem, None]" = field(default_factory=dict, init=False)
     """The items that sellers have and this machine could repeat, in the order of their sending."""
     being_read: set[object] = field(default_factory=set, init=False)
     """The items and checks whose results the driver is looking at."""
-    accounts: "dict[str, Account]" = field(default_factory=dict, init=False)
+    accounts: "dict[str, SellerDealings]" = field(default_factory=dict, init=False)
 
 
 @dataclass(slots=True, eq=False)
-class Item:
+class WorkItem:
     """One piece of work, such as a call."""
 
     workload: Workload = field(init=False, repr=False)
-    stage: Stage = field(default=Stage.NEW, init=False)
+    stage: ItemStage = field(default=ItemStage.NEW, init=False)
     stays_home: bool = field(default=False, init=False)
     attempt: int = field(default=0, init=False)
     """The number of times that it was sent, not counting checks."""
@@ -158,27 +159,27 @@ class Item:
     dispute_count: int = field(default=0, init=False)
     since_s: float = field(default=0.0, init=False)
     """When it was last sent, or its result came."""
-    pack: "Pack | None" = field(default=None, init=False, repr=False)
-    batch: "Batch | None" = field(default=None, init=False, repr=False)
-    check: "Check | None" = field(default=None, init=False, repr=False)
-    run: "Run | None" = field(default=None, init=False, repr=False)
+    pack: "DirectPack | None" = field(default=None, init=False, repr=False)
+    batch: "HeldBatch | None" = field(default=None, init=False, repr=False)
+    check: "SecondRun | None" = field(default=None, init=False, repr=False)
+    run: "LocalRun | None" = field(default=None, init=False, repr=False)
     """The run on this machine that will end it."""
 
     def measure_bytes(self) -> tuple[int, int]:
         """The size of the item within a pack, and the size of the files that it needs."""
         return 0, 0
 
-    def count_unshared_bytes(self, other: "Item") -> int:
+    def count_unshared_bytes(self, other: "WorkItem") -> int:
         """The size of the files that this item needs, and `other` does not."""
         return 0
 
 
 @dataclass(slots=True, eq=False)
-class Seller:
+class ScheduledSeller:
     """A seller. `rate` is its price of a second, and `pack_count` counts this job's packs there."""
 
     peer: str
-    presence: Presence = Presence.ABSENT
+    presence: SellerPresence = SellerPresence.ABSENT
     reason: str = "it takes only tasks"
     resumes_at_s: float = inf
     """When a busy or paused seller becomes active again."""
@@ -203,11 +204,11 @@ class Seller:
 
 
 @dataclass(slots=True, eq=False)
-class Account:
+class SellerDealings:
     """The dealings with one seller over one workload."""
 
     workload: Workload
-    seller: Seller
+    seller: ScheduledSeller
     fitness: Fitness = Fitness.FIT
     reason: str = ""
     item_s: float | None = None
@@ -216,19 +217,19 @@ class Account:
     """The least time that a pack has taken beyond its billed time."""
     released: int = 0
     """The number of its results that were used after at most spot checks."""
-    passed_by: set[Checker] = field(default_factory=set)
-    checks: "dict[Check, None]" = field(default_factory=dict)
-    held: "dict[Batch, None]" = field(default_factory=dict)
+    passed_by: set[CheckerKind] = field(default_factory=set)
+    checks: "dict[SecondRun, None]" = field(default_factory=dict)
+    held: "dict[HeldBatch, None]" = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
-class Pack:
+class DirectPack:
     """Items that go straight to one seller, and occupy one of its slots."""
 
-    account: Account
-    items: list[Item]
+    account: SellerDealings
+    items: list[WorkItem]
     sent_s: float
-    checks: "list[Check]" = field(default_factory=list)
+    checks: "list[SecondRun]" = field(default_factory=list)
     """If the pack repeats another seller's items: the check of each."""
     is_retry: bool = False
     """Whether its item has already failed at another seller."""
@@ -238,27 +239,27 @@ class Pack:
 
 
 @dataclass(slots=True, eq=False)
-class Batch:
+class HeldBatch:
     """The results of one pack or task, which are held until their `checks` have passed.
 
     `label` names the checks that a task's results have had already.
     """
 
-    account: Account
+    account: SellerDealings
     item_s: float
     is_direct: bool
     label: str = ""
-    results: dict[Item, Any] = field(default_factory=dict)
-    checks: "dict[Check, None]" = field(default_factory=dict)
+    results: dict[WorkItem, Any] = field(default_factory=dict)
+    checks: "dict[SecondRun, None]" = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
-class Check:
+class SecondRun:
     """A second run of an item, to be compared with a seller's `result` once that has come."""
 
-    item: Item
-    account: Account
-    checker: Checker
+    item: WorkItem
+    account: SellerDealings
+    checker: CheckerKind
     weight: int
     is_first: bool = False
     """Whether all the account's results wait for this check."""
@@ -269,27 +270,27 @@ class Check:
     needs_study: bool = False
     """Whether results differ, and this machine has yet to see which parts vary by themselves."""
     is_comparing: bool = False
-    batch: Batch | None = None
+    batch: HeldBatch | None = None
     result: Any = None
-    run: "Run | None" = None
-    runs: "list[Run]" = field(default_factory=list)
+    run: "LocalRun | None" = None
+    runs: "list[LocalRun]" = field(default_factory=list)
     """Its finished runs on this machine."""
-    pack: Pack | None = None
-    asked_sellers: set[Seller] = field(default_factory=set)
+    pack: DirectPack | None = None
+    asked_sellers: set[ScheduledSeller] = field(default_factory=set)
     checker_results: dict[str, Any] = field(default_factory=dict)
     """The results of other sellers."""
 
 
 @dataclass(slots=True, eq=False)
-class Run:
+class LocalRun:
     """A run on this machine. Its outcome is the item's result, unless it `is_imitation`: then it
     only repeats a seller's run as a check."""
 
-    item: Item
+    item: WorkItem
     began_s: float
     is_alone: bool = True
     """Whether no seller has the item."""
-    check: Check | None = None
+    check: SecondRun | None = None
     is_imitation: bool = False
     is_study: bool = False
     """Whether it is an imitation that runs twice, to find the workload's `Variation`."""

@@ -4,10 +4,16 @@ from collections.abc import Sequence
 from math import inf
 
 from econode.functions.scheduling.actions import Distrust, Recall, Warn
-from econode.functions.scheduling.events import Failed, Fault, PackEnded, SellersListed
-from econode.functions.scheduling.model import Account, Fitness, Presence, Seller, Workload
+from econode.functions.scheduling.events import PackEnded, PackFailed, PackFault, SellersListed
+from econode.functions.scheduling.model import (
+    Fitness,
+    ScheduledSeller,
+    SellerDealings,
+    SellerPresence,
+    Workload,
+)
 from econode.functions.scheduling.records import Records
-from econode.functions.scheduling.state import State
+from econode.functions.scheduling.state import SchedulerState
 
 REFUSED_SECONDS = 30.0
 """How long a seller or the opening of tasks is paused after the node has refused a purchase."""
@@ -18,15 +24,15 @@ _OVERRUN_SHARE_MIN = 0.9
 _OUTVOTED = "it gave a wrong result"
 
 
-class Roster:
-    def __init__(self, state: State, records: Records) -> None:
+class SellerRoster:
+    def __init__(self, state: SchedulerState, records: Records) -> None:
         self._state = state
         self._records = records
 
     def _set_presence(
-        self, seller: Seller, presence: Presence, reason: str, seconds: float = inf
+        self, seller: ScheduledSeller, presence: SellerPresence, reason: str, seconds: float = inf
     ) -> None:
-        if seller.presence is not Presence.BANNED:
+        if seller.presence is not SellerPresence.BANNED:
             seller.presence = presence
             seller.reason = reason
             seller.resumes_at_s = self._state.now + seconds
@@ -34,7 +40,7 @@ class Roster:
     def end_pauses(self) -> None:
         for seller in self._state.sellers.values():
             if seller.resumes_at_s <= self._state.now:
-                self._set_presence(seller, Presence.ACTIVE, "")
+                self._set_presence(seller, SellerPresence.ACTIVE, "")
             self._state.wake_at(seller.resumes_at_s)
 
     def update(self, listed: SellersListed) -> None:
@@ -45,7 +51,7 @@ class Roster:
         # Avoided sellers are a last resort. Those that take only tasks need the committee.
         has_choice = any(quote.slots or listed.is_trading for quote in preferred)
         for peer in state.sellers.keys() - {quote.peer for quote in listed.quotes}:
-            self._set_presence(state.sellers[peer], Presence.ABSENT, "it no longer sells")
+            self._set_presence(state.sellers[peer], SellerPresence.ABSENT, "it no longer sells")
         for quote in listed.quotes:
             seller = state.get_seller(quote.peer)
             seller.slots = quote.slots or seller.slots
@@ -53,19 +59,23 @@ class Roster:
             seller.rank = quote.rank
             seller.bytes_per_s = quote.bytes_per_s
             if not quote.slots:
-                self._set_presence(seller, Presence.ABSENT, quote.note)
+                self._set_presence(seller, SellerPresence.ABSENT, quote.note)
             elif quote.is_avoided and has_choice:
-                self._set_presence(seller, Presence.ABSENT, f"{_OUTVOTED} within the last week")
-            elif seller.presence is Presence.ABSENT:
-                self._set_presence(seller, Presence.ACTIVE, "")
+                self._set_presence(
+                    seller, SellerPresence.ABSENT, f"{_OUTVOTED} within the last week"
+                )
+            elif seller.presence is SellerPresence.ABSENT:
+                self._set_presence(seller, SellerPresence.ACTIVE, "")
 
     def ban(self, peer: str, *, is_outvoted: bool = True) -> None:
         state = self._state
         seller = state.get_seller(peer)
-        if seller.presence is Presence.BANNED or (is_outvoted and peer in state.policy.trusted):
+        if seller.presence is SellerPresence.BANNED or (
+            is_outvoted and peer in state.policy.trusted
+        ):
             return
         self._set_presence(
-            seller, Presence.BANNED, _OUTVOTED if is_outvoted else "it withheld a file"
+            seller, SellerPresence.BANNED, _OUTVOTED if is_outvoted else "it withheld a file"
         )
         for workload in state.workloads:
             state.requeue_held_items(state.get_account(workload, peer))
@@ -74,27 +84,29 @@ class Roster:
             warning = f"worker {peer} gave a wrong result"
             state.actions += [Recall(None, peer, warning), Distrust(peer), Warn(warning)]
 
-    def exclude(self, account: Account, reason: str) -> None:
+    def exclude(self, account: SellerDealings, reason: str) -> None:
         """Send the seller no further item of the workload, not even in a task."""
         account.fitness = Fitness.EXCLUDED
         account.reason = reason
 
-    def _exclude_and_warn(self, account: Account, reason: str) -> None:
+    def _exclude_and_warn(self, account: SellerDealings, reason: str) -> None:
         self.exclude(account, reason)
         peer = account.seller.peer
         warning = f"worker {peer} {reason}, and gets no more calls of {account.workload.name}"
         self._state.actions.append(Warn(warning, peer))
 
-    def note_fault(self, account: Account, failed: Failed) -> None:
-        if failed.fault is Fault.LEFT:
-            self._set_presence(account.seller, Presence.ABSENT, failed.detail)
-        elif failed.fault is Fault.REFUSED:
-            self._set_presence(account.seller, Presence.PAUSED, failed.detail, REFUSED_SECONDS)
-        elif failed.fault is Fault.GARBLED:
+    def note_fault(self, account: SellerDealings, failed: PackFailed) -> None:
+        if failed.fault is PackFault.LEFT:
+            self._set_presence(account.seller, SellerPresence.ABSENT, failed.detail)
+        elif failed.fault is PackFault.REFUSED:
+            self._set_presence(
+                account.seller, SellerPresence.PAUSED, failed.detail, REFUSED_SECONDS
+            )
+        elif failed.fault is PackFault.GARBLED:
             self._exclude_and_warn(
                 account, f"sent a response that cannot be read ({failed.detail})"
             )
-        elif failed.fault is Fault.UNFIT and account.fitness is Fitness.FIT:
+        elif failed.fault is PackFault.UNFIT and account.fitness is Fitness.FIT:
             account.fitness = Fitness.TASKS_ONLY
             account.reason = f"cannot take direct calls ({failed.detail})"
 
@@ -104,17 +116,19 @@ class Roster:
         seller = account.seller
         timing = account.workload.timing
         run_count = sum(answer is not None for answer in answers)
-        faults = {answer.fault: answer for answer in answers if isinstance(answer, Failed)}
+        faults = {answer.fault: answer for answer in answers if isinstance(answer, PackFailed)}
         seller.busy_turns = 0 if run_count else seller.busy_turns + 1
-        if not run_count and seller.presence is Presence.ACTIVE:
+        if not run_count and seller.presence is SellerPresence.ACTIVE:
             self._set_presence(
-                seller, Presence.BUSY, "it was busy with other work", _BUSY_PAUSE_SECONDS
+                seller, SellerPresence.BUSY, "it was busy with other work", _BUSY_PAUSE_SECONDS
             )
-        if Fault.UNFIT in faults:
-            self.note_fault(account, faults[Fault.UNFIT])
-        elif Fault.OVERRUN in faults and ended.billed_s < _OVERRUN_SHARE_MIN * ended.allowance_s:
+        if PackFault.UNFIT in faults:
+            self.note_fault(account, faults[PackFault.UNFIT])
+        elif (
+            PackFault.OVERRUN in faults and ended.billed_s < _OVERRUN_SHARE_MIN * ended.allowance_s
+        ):
             self._exclude_and_warn(account, "stops calls before their time is up")
-        elif Fault.OVERRUN in faults:
+        elif PackFault.OVERRUN in faults:
             timing.note_overrun(ended.billed_s)
         elif run_count and not faults:
             timing.note_pack_time(run_count, ended.billed_s)
@@ -123,11 +137,11 @@ class Roster:
             delay_s = self._state.now - ended.pack.sent_s - ended.billed_s
             account.delay_s = min(account.delay_s, max(0.0, delay_s))
         if ended.billed_s:
-            results = run_count - sum(isinstance(answer, Failed) for answer in answers)
+            results = run_count - sum(isinstance(answer, PackFailed) for answer in answers)
             timing.note_bill(seller.peer, seller.slots, results, ended.credits)
             self._exclude_if_overpriced(account.workload, account)
 
-    def _exclude_if_overpriced(self, workload: Workload, billed: Account) -> None:
+    def _exclude_if_overpriced(self, workload: Workload, billed: SellerDealings) -> None:
         """Drop a seller whose items cost far more than the other sellers'.
 
         A lone seller is compared with this machine's checks, since only those items ran on both

@@ -10,9 +10,9 @@ does not prolong the job, because the workload may depend on state that did not 
 from math import ceil, inf
 
 from econode.functions.scheduling.check_rate import CHECK_INTERVAL_MAX
-from econode.functions.scheduling.model import Account, Check, Checker, Workload
+from econode.functions.scheduling.model import CheckerKind, SecondRun, SellerDealings, Workload
 from econode.functions.scheduling.records import Records
-from econode.functions.scheduling.state import State
+from econode.functions.scheduling.state import SchedulerState
 
 TINY_SECONDS = 0.25
 SHORT_SECONDS = 2.0
@@ -31,20 +31,20 @@ _WAIT_SHARE_MAX = 0.1
 
 
 class Sampling:
-    def __init__(self, state: State, records: Records) -> None:
+    def __init__(self, state: SchedulerState, records: Records) -> None:
         self._state = state
         self._records = records
 
     def can_check_here(self, workload: Workload) -> bool:
         return workload.is_installed and self._state.policy.workers > 0
 
-    def is_trusted(self, account: Account) -> bool:
+    def is_trusted(self, account: SellerDealings) -> bool:
         return account.seller.peer in self._state.policy.trusted
 
-    def is_reliable(self, account: Account) -> bool:
+    def is_reliable(self, account: SellerDealings) -> bool:
         return self.is_trusted(account) or self._records.is_proven(account.seller.peer)
 
-    def needs_local_comparison(self, account: Account) -> bool:
+    def needs_local_comparison(self, account: SellerDealings) -> bool:
         """Whether a trusted seller's result has yet to be compared with the program's own."""
         return self.is_trusted(account) and account.workload.runs_here and not account.passed_by
 
@@ -53,12 +53,14 @@ class Sampling:
         is_few = workload.burst.open <= _STUDY_WAVES * self._state.policy.workers
         return workload.runs_here and is_few and estimate_seconds(workload) >= SHORT_SECONDS
 
-    def list_other_accounts(self, account: Account) -> list[Account]:
+    def list_other_accounts(self, account: SellerDealings) -> list[SellerDealings]:
         return [
             other for other in self._state.list_eligible(account.workload) if other is not account
         ]
 
-    def choose_checker(self, account: Account, item_s: float, is_direct: bool) -> Checker | None:
+    def choose_checker(
+        self, account: SellerDealings, item_s: float, is_direct: bool
+    ) -> CheckerKind | None:
         """Choose who checks the sample. A long check at another seller would take a slot from the
         job, while this machine's cores are idle or give a usable result."""
         if self.is_trusted(account):
@@ -67,22 +69,22 @@ class Sampling:
         is_direct = is_direct and not workload.variation.in_attachments
         others = self.list_other_accounts(account) if is_direct else []
         if not self.can_check_here(workload):
-            return Checker.SELLER if others else None
+            return CheckerKind.SELLER if others else None
         if workload.runs_here:  # two new sellers may be one dishonest party
             others = [other for other in others if self.is_reliable(other)]
         if others and item_s < SHORT_SECONDS:
-            return Checker.SELLER
-        return Checker.HOME
+            return CheckerKind.SELLER
+        return CheckerKind.HOME
 
     def choose_first_checker(
-        self, account: Account, item_s: float, *, is_direct: bool, is_late: bool
-    ) -> Checker | None:
+        self, account: SellerDealings, item_s: float, *, is_direct: bool, is_late: bool
+    ) -> CheckerKind | None:
         """Choose who must confirm a result before any of the account's is used; None if nobody.
 
         If this machine runs the workload too, only it can notice that results depend on its state.
         """
         workload = account.workload
-        if self._state.policy.checks == "none" or Checker.HOME in account.passed_by:
+        if self._state.policy.checks == "none" or CheckerKind.HOME in account.passed_by:
             return None
         if account.passed_by and not workload.runs_here:
             return None
@@ -91,7 +93,7 @@ class Sampling:
         if self.is_trusted(account):
             waves_min = 2 if is_late else 1
             is_cheap = is_short or self._count_waves(workload) >= waves_min
-            return Checker.HOME if is_cheap and self.needs_local_comparison(account) else None
+            return CheckerKind.HOME if is_cheap and self.needs_local_comparison(account) else None
         if workload.runs_here:
             rounds = workload.burst.submitted / self._state.policy.workers
             is_cheap = is_short or rounds >= _ROUNDS_MIN
@@ -102,14 +104,16 @@ class Sampling:
         if has_others and not is_short:
             is_cheap = is_cheap and self._count_backlog_rounds() <= self._count_waves(workload)
         if is_cheap and self.can_check_here(workload):
-            return Checker.HOME
-        return Checker.SELLER if has_others and not account.passed_by else None
+            return CheckerKind.HOME
+        return CheckerKind.SELLER if has_others and not account.passed_by else None
 
-    def find_one_in_min(self, account: Account, checker: Checker, item_s: float) -> float:
+    def find_one_in_min(
+        self, account: SellerDealings, checker: CheckerKind, item_s: float
+    ) -> float:
         """At most one in so many results is checked, whatever the seller's record asks for."""
         if item_s < TINY_SECONDS or self._records.is_suspect(account.seller.peer):
             return 1
-        if checker is Checker.SELLER:
+        if checker is CheckerKind.SELLER:
             return _CHECK_INTERVAL_MIN
         if not (slots := self._count_slots(account.workload)) or not account.seller.pack_count:
             # The seller has no packs, so the sample is drawn from a finished task.
@@ -119,13 +123,13 @@ class Sampling:
             slowness = max(1.0, (account.workload.timing.local_call_s or 0.0) / item_s)
         return max(_CHECK_INTERVAL_MIN, slowness * slots / self._state.policy.workers)
 
-    def has_room(self, account: Account, item_s: float) -> bool:
+    def has_room(self, account: SellerDealings, item_s: float) -> bool:
         """Whether this machine can take another check without falling behind."""
         rounds = len(self._state.home_checks) // self._state.policy.workers
         is_quick = rounds * (account.workload.timing.local_call_s or item_s) < _BACKLOG_SECONDS
         return not rounds or is_quick or self._records.is_suspect(account.seller.peer)
 
-    def is_too_late(self, check: Check, waited_s: float) -> bool:
+    def is_too_late(self, check: SecondRun, waited_s: float) -> bool:
         """Whether a check has waited so long for this machine that it would prolong the job."""
         workload = check.account.workload
         item_s = estimate_seconds(workload)

@@ -1,4 +1,5 @@
-"""Decides where a job's items run: `Scheduler.handle` turns each event into a list of actions."""
+"""Decides where a job's items run: `FunctionScheduler.handle` turns each event into a list of
+actions."""
 
 from collections.abc import Callable
 from math import inf
@@ -8,29 +9,29 @@ from econode.errors import TaskFailed
 from econode.formats import failure_codes
 from econode.functions.scheduling import events, home, sending
 from econode.functions.scheduling.actions import Action, PutInTask
-from econode.functions.scheduling.checking import Agree, Checking
-from econode.functions.scheduling.events import Cause, Event, Failed, Fault
+from econode.functions.scheduling.checking import Agree, JobChecks
+from econode.functions.scheduling.events import Cause, Event, PackFailed, PackFault
 from econode.functions.scheduling.idleness import Idleness
 from econode.functions.scheduling.model import (
-    Account,
-    Batch,
+    AllowedMachines,
     Burst,
+    DirectPack,
     Fitness,
-    Item,
-    Pack,
-    Placement,
+    HeldBatch,
+    ItemStage,
     Policy,
-    Presence,
-    Stage,
+    SellerDealings,
+    SellerPresence,
+    WorkItem,
     Workload,
 )
 from econode.functions.scheduling.records import Records
-from econode.functions.scheduling.roster import REFUSED_SECONDS, Roster
-from econode.functions.scheduling.state import State
+from econode.functions.scheduling.roster import REFUSED_SECONDS, SellerRoster
+from econode.functions.scheduling.state import SchedulerState
 
 _SWEEP_SECONDS = 0.1
 """The interval between scans for unneeded packs and idle slots. A scan visits all of them."""
-_DRIVER_OWNED_STAGES = (Stage.IN_TASK, Stage.RELEASED, Stage.RESERVED)
+_DRIVER_OWNED_STAGES = (ItemStage.IN_TASK, ItemStage.RELEASED, ItemStage.RESERVED)
 
 
 class TaskAdvice(NamedTuple):
@@ -44,14 +45,14 @@ class TaskAdvice(NamedTuple):
     excluded: list[str]
 
 
-class Scheduler:
+class FunctionScheduler:
     """Schedules the items of one job. Not thread-safe."""
 
     def __init__(self, policy: Policy, records: Records, agree: Agree) -> None:
-        self.state = State(policy)
+        self.state = SchedulerState(policy)
         self.records = records
-        self._roster = Roster(self.state, records)
-        self.checking = Checking(self.state, records, self._roster, agree)
+        self._roster = SellerRoster(self.state, records)
+        self.checking = JobChecks(self.state, records, self._roster, agree)
         self.idleness = Idleness(self.state)
         self.own_runs = 0
         self.own_seconds = 0.0
@@ -59,7 +60,7 @@ class Scheduler:
         self._handlers: dict[type, Callable[[Any], None]] = {
             events.Tick: lambda _: None,
             events.Submitted: self._on_submitted,
-            events.Ended: self._on_ended,
+            events.ItemEnded: self._on_ended,
             events.Reserved: self._on_reserved,
             events.Returned: self._on_returned,
             events.RunEnded: self._on_run_ended,
@@ -99,7 +100,7 @@ class Scheduler:
         """Whether planning can wait for a further event. Most events of a large job are such."""
         if isinstance(event, events.Submitted) and event.has_more:
             return not (event.workload.runs_here and self.state.idle_workers)
-        if isinstance(event, events.Ended) and self.state.items:
+        if isinstance(event, events.ItemEnded) and self.state.items:
             return bool(event.item.run or event.item.workload.being_read)
         return isinstance(event, events.Reserved)
 
@@ -126,7 +127,7 @@ class Scheduler:
                 return
 
     def _fill_sellers(self, workload: Workload) -> None:
-        wave: dict[Account, list[Item]] = {}
+        wave: dict[SellerDealings, list[WorkItem]] = {}
         while pack := sending.send_pack(self.state, workload):
             self.checking.draw_for_pack(pack)
             wave.setdefault(pack.account, []).extend(pack.items)
@@ -148,7 +149,7 @@ class Scheduler:
         return [
             seller.peer
             for seller in self.state.sellers.values()
-            if seller.presence is Presence.BANNED
+            if seller.presence is SellerPresence.BANNED
         ]
 
     def advise_tasks(self, workload: Workload) -> TaskAdvice:
@@ -173,30 +174,34 @@ class Scheduler:
             workload.burst = Burst()
             workload.first_submitted_s = min(workload.first_submitted_s, state.now)
             if workload.home_reason:
-                state.place(workload, Placement.HOME, workload.home_reason)
+                state.place(workload, AllowedMachines.HOME, workload.home_reason)
         workload.burst.submitted += 1
         workload.burst.open += 1
         workload.burst.idle_since_s = inf
         state.items[event.item] = None
-        if event.stage is not Stage.WAITING:
+        if event.stage is not ItemStage.WAITING:
             state.move(event.item, event.stage)
         else:
             state.queue(event.item)
 
-    def _on_ended(self, event: events.Ended) -> None:
+    def _on_ended(self, event: events.ItemEnded) -> None:
         state = self.state
         item = event.item
         workload = item.workload
         if item not in state.items:
             return
         del state.items[item]
-        workload.has_ended_item |= item.stage not in (Stage.WAITING, Stage.IN_TASK, Stage.IN_PACK)
+        workload.has_ended_item |= item.stage not in (
+            ItemStage.WAITING,
+            ItemStage.IN_TASK,
+            ItemStage.IN_PACK,
+        )
         workload.has_succeeded_remotely |= event.has_succeeded_away
         workload.burst.done_remotely += event.has_succeeded_away
         workload.burst.open -= 1
-        state.move(item, Stage.ENDED)
+        state.move(item, ItemStage.ENDED)
         if item.stays_home:
-            state.place(workload, Placement.ANYWHERE)
+            state.place(workload, AllowedMachines.ANYWHERE)
         if item.check and not (item.check.batch or (item.run and item.run.check)):
             state.close_check(item.check)
         if not workload.burst.open:
@@ -205,8 +210,8 @@ class Scheduler:
                 self.checking.close_account(account)
 
     def _on_reserved(self, event: events.Reserved) -> None:
-        if event.item.stage is not Stage.ENDED:
-            self.state.move(event.item, Stage.RESERVED)
+        if event.item.stage is not ItemStage.ENDED:
+            self.state.move(event.item, ItemStage.RESERVED)
 
     def _on_returned(self, event: events.Returned) -> None:
         if event.item.stage in _DRIVER_OWNED_STAGES:
@@ -227,12 +232,12 @@ class Scheduler:
             self.own_runs += event.outcome is not None
             self.own_seconds += run.seconds
             item.run = None
-            if item.stage is Stage.AT_HOME:  # it was stopped for a result that was then refused
+            if item.stage is ItemStage.AT_HOME:  # it was stopped for a result that was then refused
                 self.state.queue(item)
 
     def _on_kept_home(self, event: events.KeptHome) -> None:
         if event.workload.runs_here:
-            self.state.place(event.workload, Placement.HOME, event.reason)
+            self.state.place(event.workload, AllowedMachines.HOME, event.reason)
 
     def _on_waiting_failed(self, event: events.WaitingFailed) -> None:
         if not event.workload.runs_here:
@@ -260,7 +265,7 @@ class Scheduler:
             return
         del self.state.packs[pack]
         pack.account.seller.pack_count -= 1
-        if isinstance(event.answers, Failed):
+        if isinstance(event.answers, PackFailed):
             self._roster.note_fault(pack.account, event.answers)
             answers = [event.answers] * len(pack.items)
         else:
@@ -273,13 +278,13 @@ class Scheduler:
         results = {
             item: answer
             for item, answer in pairs
-            if answer is not None and not isinstance(answer, Failed)
+            if answer is not None and not isinstance(answer, PackFailed)
         }
         for item, answer in reversed(pairs):
             if item not in results:
                 self._retry(pack, item, answer)
         if results:
-            batch = Batch(pack.account, event.billed_s / len(results), is_direct=True)
+            batch = HeldBatch(pack.account, event.billed_s / len(results), is_direct=True)
             self.checking.hold_results(batch, results)
 
     def _apply_time_limit(self, event: events.PackEnded, answers: list[Any]) -> list[Any]:
@@ -289,21 +294,23 @@ class Scheduler:
         has_stopped_early = event.billed_s < 0.9 * limit_s
         if was_allowed_less or has_stopped_early:
             return answers
-        timed_out = Failed(Fault.ITEM, f"the call took more than {limit_s:g} seconds")
+        timed_out = PackFailed(PackFault.ITEM, f"the call took more than {limit_s:g} seconds")
         return [
-            timed_out if isinstance(answer, Failed) and answer.fault is Fault.OVERRUN else answer
+            timed_out
+            if isinstance(answer, PackFailed) and answer.fault is PackFault.OVERRUN
+            else answer
             for answer in answers
         ]
 
-    def _retry(self, pack: Pack, item: Item, failed: Failed | None) -> None:
+    def _retry(self, pack: DirectPack, item: WorkItem, failed: PackFailed | None) -> None:
         state = self.state
         if item.check is not None:
             state.close_check(item.check)
-        if item.stage is Stage.ENDED:
+        if item.stage is ItemStage.ENDED:
             return
-        if failed is None or failed.fault not in (Fault.ITEM, Fault.LEFT):
+        if failed is None or failed.fault not in (PackFault.ITEM, PackFault.LEFT):
             state.queue(item)
-        elif failed.fault is Fault.LEFT:
+        elif failed.fault is PackFault.LEFT:
             state.retry(item, Cause.LOST, TaskFailed("", failed.detail, failure_codes.SELLERS_LEFT))
         elif sending.send_elsewhere(state, pack, item) and item.pack:
             self.checking.draw_for_pack(item.pack)
@@ -316,19 +323,19 @@ class Scheduler:
     def _on_task_wanted(self, event: events.TaskWanted) -> None:
         state = self.state
         workload = event.workload
-        if workload.waiting and workload.placement is Placement.ANYWHERE:
+        if workload.waiting and workload.placement is AllowedMachines.ANYWHERE:
             workload.first_task_s = min(workload.first_task_s, state.now)
-            state.actions.append(PutInTask(state.take_for_sellers(workload, Stage.IN_TASK)))
+            state.actions.append(PutInTask(state.take_for_sellers(workload, ItemStage.IN_TASK)))
 
     def _on_tasks_refused(self, event: events.TasksRefused) -> None:
         event.workload.no_tasks_until_s = self.state.now + REFUSED_SECONDS
 
     def _on_task_delivered(self, event: events.TaskDelivered) -> None:
-        by_workload: dict[Workload, dict[Item, Any]] = {}
+        by_workload: dict[Workload, dict[WorkItem, Any]] = {}
         for item, result in event.results.items():
-            if item.stage is Stage.IN_TASK:
+            if item.stage is ItemStage.IN_TASK:
                 by_workload.setdefault(item.workload, {})[item] = result
         for workload, results in by_workload.items():
             account = self.state.get_account(workload, event.peer)
-            batch = Batch(account, event.item_s, is_direct=False, label=event.label)
+            batch = HeldBatch(account, event.item_s, is_direct=False, label=event.label)
             self.checking.hold_results(batch, results)

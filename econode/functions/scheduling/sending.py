@@ -6,15 +6,15 @@ from econode.functions.scheduling import timing as timings
 from econode.functions.scheduling import uplink
 from econode.functions.scheduling.actions import CancelPack
 from econode.functions.scheduling.model import (
-    Account,
-    Item,
-    Pack,
-    Placement,
-    Presence,
-    Stage,
+    AllowedMachines,
+    DirectPack,
+    ItemStage,
+    SellerDealings,
+    SellerPresence,
+    WorkItem,
     Workload,
 )
-from econode.functions.scheduling.state import State
+from econode.functions.scheduling.state import SchedulerState
 
 ALONE_SECONDS = 2.0
 """This machine works alone for this long. Work that it finishes sooner is not worth a task."""
@@ -30,9 +30,9 @@ _CANCEL_GRACE_SECONDS = 2.0
 _BUSY_TURNS = 2
 
 
-def count_spare(state: State, workload: Workload, worth_s: float) -> int:
+def count_spare(state: SchedulerState, workload: Workload, worth_s: float) -> int:
     """Count the waiting items that are worth sending: none if they end here within `worth_s`."""
-    count = len(workload.waiting) if workload.placement is Placement.ANYWHERE else 0
+    count = len(workload.waiting) if workload.placement is AllowedMachines.ANYWHERE else 0
     if not (count and workload.runs_here):
         return count
     sending_s = 0.0
@@ -53,7 +53,7 @@ def count_spare(state: State, workload: Workload, worth_s: float) -> int:
     return count
 
 
-def list_direct(state: State, workload: Workload) -> list[Account]:
+def list_direct(state: SchedulerState, workload: Workload) -> list[SellerDealings]:
     """List the accounts that get the workload in packs. Without any, it needs tasks."""
     eligible = state.list_eligible(workload)
     if state.policy.checks != "all":
@@ -69,15 +69,15 @@ def list_direct(state: State, workload: Workload) -> list[Account]:
     return [] if needs_tasks or len(eligible) < 2 else eligible
 
 
-def list_serving(state: State, workload: Workload) -> list[Account]:
+def list_serving(state: SchedulerState, workload: Workload) -> list[SellerDealings]:
     """List the accounts that get packs, unless all are busy and other sellers take tasks."""
     direct = list_direct(state, workload)
     are_busy = all(account.seller.busy_turns >= _BUSY_TURNS for account in direct)
     return [] if are_busy and state.has_task_sellers else direct
 
 
-def wants_tasks(state: State, workload: Workload) -> bool:
-    if workload.placement is not Placement.ANYWHERE:
+def wants_tasks(state: SchedulerState, workload: Workload) -> bool:
+    if workload.placement is not AllowedMachines.ANYWHERE:
         return False
     if not (serving := list_serving(state, workload)):
         return True
@@ -86,19 +86,19 @@ def wants_tasks(state: State, workload: Workload) -> bool:
     return has_others and work_s > BACKLOG_SECONDS * _count_slots(state, serving)
 
 
-def get_trial_task_limit(state: State, workload: Workload) -> int | None:
+def get_trial_task_limit(state: SchedulerState, workload: Workload) -> int | None:
     """The most open tasks of a workload on trial; None after the trial. Each task costs fees."""
     if workload.has_ended_item or state.now >= workload.first_task_s + TRIAL_SECONDS:
         return None
     return state.policy.workers if workload.runs_here else 1
 
 
-def _count_slots(state: State, accounts: list[Account]) -> int:
+def _count_slots(state: SchedulerState, accounts: list[SellerDealings]) -> int:
     own = state.policy.workers if accounts[0].workload.runs_here else 0
     return own + sum(account.seller.slots for account in accounts)
 
 
-def send_pack(state: State, workload: Workload) -> Pack | None:
+def send_pack(state: SchedulerState, workload: Workload) -> DirectPack | None:
     """Send the workload's next pack, if items wait and a seller has room."""
     sendable = count_spare(state, workload, WORTH_SENDING_SECONDS)
     # The first results may show that the workload must stay on this machine.
@@ -107,10 +107,10 @@ def send_pack(state: State, workload: Workload) -> Pack | None:
     if (plan := _plan_pack(state, workload, sendable)) is None:
         return None
     account, count = plan
-    pack = Pack(account, [], state.now)
+    pack = DirectPack(account, [], state.now)
     size = 0
     while len(pack.items) < count and size < PACK_BYTES:
-        item = state.take_for_sellers(workload, Stage.IN_PACK)
+        item = state.take_for_sellers(workload, ItemStage.IN_PACK)
         item.pack = pack
         pack.items.append(item)
         item_bytes, _ = item.measure_bytes()
@@ -120,12 +120,14 @@ def send_pack(state: State, workload: Workload) -> Pack | None:
     return pack
 
 
-def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account, int] | None:
+def _plan_pack(
+    state: SchedulerState, workload: Workload, sendable: int
+) -> tuple[SellerDealings, int] | None:
     timing = workload.timing
     eligible = [
         account
         for account in list_direct(state, workload)
-        if account.seller.presence is Presence.ACTIVE and not is_too_slow(state, account)
+        if account.seller.presence is SellerPresence.ACTIVE and not is_too_slow(state, account)
     ]
     if not eligible:
         return None
@@ -144,7 +146,7 @@ def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account
     if not with_capacity:
         return None
 
-    def rank(account: Account) -> tuple[float, ...]:
+    def rank(account: SellerDealings) -> tuple[float, ...]:
         seller = account.seller
         is_cold = not timing.has_run_at(seller.peer)
         whole_seconds = int(uplink.estimate_next_wait(account, state.now))
@@ -158,7 +160,7 @@ def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account
     return min(with_capacity, key=rank), min(timing.pack_calls_max, items_per_slot)
 
 
-def is_too_slow(state: State, account: Account) -> bool:
+def is_too_slow(state: SchedulerState, account: SellerDealings) -> bool:
     """Whether this machine would end all waiting items before the seller has received and ended
     one. The run time of short items does not count, since their first bills are mostly imports."""
     workload = account.workload
@@ -175,7 +177,7 @@ def is_too_slow(state: State, account: Account) -> bool:
     return remote_s > own_s * local_rounds
 
 
-def send_elsewhere(state: State, failed: Pack, item: Item) -> bool:
+def send_elsewhere(state: SchedulerState, failed: DirectPack, item: WorkItem) -> bool:
     """Send an item that has failed to a second seller, whose limits may be higher."""
     others = [
         account for account in list_direct(state, item.workload) if account is not failed.account
@@ -184,12 +186,12 @@ def send_elsewhere(state: State, failed: Pack, item: Item) -> bool:
         return False
     item.has_failed_once = True
     account = min(others, key=lambda other: other.seller.load)
-    item.pack = Pack(account, [item], state.now, is_retry=True)
+    item.pack = DirectPack(account, [item], state.now, is_retry=True)
     state.send(item.pack)
     return True
 
 
-def cancel_needless(state: State) -> None:
+def cancel_needless(state: SchedulerState) -> None:
     """Cancel the packs that nothing waits for, unless they will end soon.
 
     A seller's first pack of short items goes on, since it may be installing packages.
@@ -210,7 +212,7 @@ def cancel_needless(state: State) -> None:
             state.actions.append(CancelPack(pack))
 
 
-def _is_needed(pack: Pack) -> bool:
+def _is_needed(pack: DirectPack) -> bool:
     if pack.checks:
         return any(check.is_open for check in pack.checks)
-    return any(item.stage is not Stage.ENDED or item.check for item in pack.items)
+    return any(item.stage is not ItemStage.ENDED or item.check for item in pack.items)

@@ -1,12 +1,12 @@
 """The library classes that a function's result may contain, with one module for each library.
 
 A result comes from an untrusted machine, so it is not pickled, but encoded as a tree of nested
-lists (`econode.values.tree`). Each module here lists `Kind`s, which split an object into parts and
-rebuild it from untrusted parts.
+lists (`econode.values.tree`). Each module here lists `LibraryKind`s, which split an object into
+parts and rebuild it from untrusted parts.
 
-An object's tree is `[kind, "module:Class", *parts]`. To add a class, name it in a `Kind` of its
-library's module, after reading what its methods do with parts that an attacker chose. A function or
-a class that is itself the value is `["constant", "module:name"]`.
+An object's tree is `[kind, "module:Class", *parts]`. To add a class, name it in a `LibraryKind` of
+its library's module, after reading what its methods do with parts that an attacker chose. A
+function or a class that is itself the value is `["constant", "module:name"]`.
 """
 
 import sys
@@ -29,10 +29,10 @@ from econode.values.libraries import (
     standard,
     xarray,
 )
-from econode.values.libraries.kind import Kind
+from econode.values.libraries.kind import LibraryKind
 from econode.values.tree import Unsendable, make_unsendable
 
-KINDS: dict[str, Kind] = {
+KINDS: dict[str, LibraryKind] = {
     **networkx.KINDS,
     **numpy.KINDS,
     **pillow.KINDS,
@@ -66,7 +66,7 @@ _CONSTANTS_BY_LAST_NAME = _group_by_last_name(CONSTANTS)
 
 
 def split_object(value: Any, own_classes: Collection[str]) -> tuple[Any, ...] | None:
-    """Return an object's kind, class name and parts, or None if no `Kind` covers its class.
+    """Return an object's kind, class name and parts, or None if no `LibraryKind` covers its class.
 
     As a test, the object is rebuilt once from these parts, so that encoding already refuses
     whatever decoding would. Raises Unsendable.
@@ -102,7 +102,7 @@ def _find_name(target: Any, names: Mapping[str, list[str]]) -> str | None:
     return None
 
 
-def build_object(kind: Kind, own_classes: Mapping[str, type], name: str, *parts: Any) -> Any:
+def build_object(kind: LibraryKind, own_classes: Mapping[str, type], name: str, *parts: Any) -> Any:
     """Build an object from untrusted parts. `own_classes` holds the buyer's classes by name."""
     if name in kind.classes:
         return kind.build(_load(name), *parts)

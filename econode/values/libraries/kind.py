@@ -1,4 +1,4 @@
-"""`Kind`, which says how to encode and safely rebuild library classes, and shared validators.
+"""Says how to encode and safely rebuild library classes, and holds shared validators.
 
 The objects are part of a function's result, which an untrusted seller encodes (the writer) and the
 buyer decodes (the reader). A value "travels" if the format of `econode.values` can encode it.
@@ -14,7 +14,7 @@ from econode.values.tree import expect
 
 
 @dataclass(frozen=True)
-class Kind:
+class LibraryKind:
     """Classes whose objects are taken apart and rebuilt in one way.
 
     Attributes:

@@ -9,7 +9,7 @@ the same dictionary of the edge's attributes.
 from functools import cached_property
 from typing import Any
 
-from econode.values.libraries.kind import Kind, qualify_names, require, set_attributes
+from econode.values.libraries.kind import LibraryKind, qualify_names, require, set_attributes
 
 _INTERNAL_ATTRIBUTES = ("graph", "_node", "_adj", "_succ", "_pred", "__networkx_cache__")
 
@@ -67,7 +67,7 @@ def _build_graph(
 
 
 KINDS = {
-    "graph": Kind(
+    "graph": LibraryKind(
         qualify_names({"networkx": "DiGraph Graph MultiDiGraph MultiGraph"}),
         _split_graph,
         _build_graph,

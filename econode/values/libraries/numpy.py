@@ -8,7 +8,7 @@ from importlib import import_module
 from typing import Any
 
 from econode.values.libraries.kind import (
-    Kind,
+    LibraryKind,
     build_named_tuple,
     expect_array,
     expect_integer,
@@ -84,31 +84,31 @@ _RESULTS = {
 }
 
 KINDS = {
-    "numpy_result": Kind(qualify_names(_RESULTS), split_named_tuple, build_named_tuple),
-    "polynomial": Kind(
+    "numpy_result": LibraryKind(qualify_names(_RESULTS), split_named_tuple, build_named_tuple),
+    "polynomial": LibraryKind(
         qualify_names(
             {"numpy.polynomial": "Chebyshev Hermite HermiteE Laguerre Legendre Polynomial"}
         ),
         lambda value: (value.coef, value.domain, value.window, value.symbol),
         _build_polynomial,
     ),
-    "poly1d": Kind(
+    "poly1d": LibraryKind(
         qualify_names({"numpy": "poly1d"}),
         lambda value: (value.coeffs, value.variable),
         lambda cls, row, name: cls(expect_array(row, "iufc", (None,)), variable=expect(name, str)),
     ),
-    "seed": Kind(qualify_names({"numpy.random": "SeedSequence"}), _split_seed, _build_seed),
-    "bit_generator": Kind(
+    "seed": LibraryKind(qualify_names({"numpy.random": "SeedSequence"}), _split_seed, _build_seed),
+    "bit_generator": LibraryKind(
         qualify_names({"numpy.random": "MT19937 PCG64 PCG64DXSM Philox SFC64"}),
         lambda value: (value.seed_seq, value.state),
         _build_bit_generator,
     ),
-    "generator": Kind(
+    "generator": LibraryKind(
         qualify_names({"numpy.random": "Generator"}),
         lambda value: (value.bit_generator,),
         _build_generator,
     ),
-    "random_state": Kind(
+    "random_state": LibraryKind(
         qualify_names({"numpy.random": "RandomState"}), _split_random_state, _build_random_state
     ),
 }

@@ -6,7 +6,7 @@ An image may be part of a function's result from an untrusted machine.
 from importlib import import_module
 from typing import Any
 
-from econode.values.libraries.kind import Kind, expect_integer, qualify_names, require
+from econode.values.libraries.kind import LibraryKind, expect_integer, qualify_names, require
 from econode.values.tree import Numbers, expect
 
 _BITS_PER_PIXEL = {
@@ -41,4 +41,4 @@ def _build_image(
     return image
 
 
-KINDS = {"image": Kind(qualify_names({"PIL.Image": "Image"}), _split_image, _build_image)}
+KINDS = {"image": LibraryKind(qualify_names({"PIL.Image": "Image"}), _split_image, _build_image)}

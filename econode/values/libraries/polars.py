@@ -11,7 +11,7 @@ from importlib import import_module
 from itertools import accumulate
 from typing import Any
 
-from econode.values.libraries.kind import Kind, expect_integer, qualify_names, require
+from econode.values.libraries.kind import LibraryKind, expect_integer, qualify_names, require
 from econode.values.tree import Numbers, expect
 
 _PACKED = {
@@ -191,12 +191,12 @@ def _build_schema(cls: type, types: dict[str, Any]) -> Any:
 _TYPES = " ".join([*_PACKED, *_LISTED, *_STORED_AS, "Array", "List", "Struct"])
 
 KINDS = {
-    "polars_type": Kind(
+    "polars_type": LibraryKind(
         qualify_names({"polars": _TYPES}), _split_type, _build_type, is_mutable=False
     ),
-    "polars_series": Kind(qualify_names({"polars": "Series"}), _split_series, _build_series),
-    "polars_frame": Kind(qualify_names({"polars": "DataFrame"}), _split_frame, _build_frame),
-    "polars_schema": Kind(
+    "polars_series": LibraryKind(qualify_names({"polars": "Series"}), _split_series, _build_series),
+    "polars_frame": LibraryKind(qualify_names({"polars": "DataFrame"}), _split_frame, _build_frame),
+    "polars_schema": LibraryKind(
         qualify_names({"polars": "Schema"}), lambda schema: (dict(schema),), _build_schema
     ),
 }

@@ -10,7 +10,7 @@ from typing import Any
 
 from econode.values.classes import has_hooks, may_set
 from econode.values.libraries.kind import (
-    Kind,
+    LibraryKind,
     build_from_attributes,
     check_keys,
     qualify_names,
@@ -60,20 +60,20 @@ def _build_model(cls: Any, fields: Any, fields_set: Any, extra: Any, private: An
 
 
 KINDS = {
-    "model": Kind(frozenset(), _split_model, _build_model, _is_model),
-    "pydantic_zone": Kind(
+    "model": LibraryKind(frozenset(), _split_model, _build_model, _is_model),
+    "pydantic_zone": LibraryKind(
         qualify_names({"pydantic_core": "TzInfo"}),
         lambda value: (value.utcoffset(None).total_seconds(),),
         lambda cls, seconds: cls(expect(seconds, float)),
         is_mutable=False,
     ),
-    "pydantic_url": Kind(
+    "pydantic_url": LibraryKind(
         qualify_names({"pydantic.networks": _URLS}),
         lambda value: (str(value),),
         lambda cls, text: cls(expect(text, str)),
         is_mutable=False,
     ),
-    "pydantic_secret": Kind(
+    "pydantic_secret": LibraryKind(
         qualify_names({"pydantic.types": "SecretBytes SecretStr"}),
         split_attributes,
         build_from_attributes,

@@ -8,7 +8,7 @@ from importlib import import_module
 from typing import Any
 
 from econode.values.libraries.kind import (
-    Kind,
+    LibraryKind,
     build_attribute_dict,
     build_from_attributes,
     build_named_tuple,
@@ -153,15 +153,15 @@ def _build_distribution(cls: type, name: str, arguments: Any, keywords: Any) -> 
 
 
 KINDS = {
-    "scipy_dict": Kind(qualify_names(_DICTS), _split_dict, build_attribute_dict),
-    "scipy_tuple": Kind(qualify_names(_TUPLES), _split_tuple, _build_tuple),
-    "scipy_object": Kind(qualify_names(_PLAIN), _split_object, _build_object),
-    "inverse_hessian": Kind(
+    "scipy_dict": LibraryKind(qualify_names(_DICTS), _split_dict, build_attribute_dict),
+    "scipy_tuple": LibraryKind(qualify_names(_TUPLES), _split_tuple, _build_tuple),
+    "scipy_object": LibraryKind(qualify_names(_PLAIN), _split_object, _build_object),
+    "inverse_hessian": LibraryKind(
         qualify_names({"scipy.optimize": "LbfgsInvHessProduct"}),
         lambda value: (value.sk, value.yk),
         _build_inverse_hessian,
     ),
-    "piecewise": Kind(
+    "piecewise": LibraryKind(
         qualify_names(
             {
                 "scipy.interpolate": """Akima1DInterpolator CubicHermiteSpline CubicSpline
@@ -171,12 +171,12 @@ KINDS = {
         lambda value: (value.c, value.x, value.extrapolate, value.axis),
         _build_piecewise,
     ),
-    "spline": Kind(
+    "spline": LibraryKind(
         qualify_names({"scipy.interpolate": "BSpline"}),
         lambda value: (value.t, value.c, value.k, value.extrapolate, value.axis),
         _build_spline,
     ),
-    "distribution": Kind(
+    "distribution": LibraryKind(
         qualify_names(
             {"scipy.stats._distn_infrastructure": "rv_continuous_frozen rv_discrete_frozen"}
         ),

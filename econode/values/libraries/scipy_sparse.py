@@ -10,7 +10,7 @@ from importlib import import_module
 from typing import Any
 
 from econode.values.libraries.kind import (
-    Kind,
+    LibraryKind,
     expect_array,
     expect_indices,
     expect_integer,
@@ -92,19 +92,21 @@ def _list_class_names(*formats: str) -> frozenset[str]:
 
 
 KINDS = {
-    "sparse_compressed": Kind(
+    "sparse_compressed": LibraryKind(
         _list_class_names("bsr", "csc", "csr"), _split_compressed, _build_compressed
     ),
-    "sparse_coordinates": Kind(_list_class_names("coo"), _split_coordinates, _build_coordinates),
-    "sparse_diagonals": Kind(
+    "sparse_coordinates": LibraryKind(
+        _list_class_names("coo"), _split_coordinates, _build_coordinates
+    ),
+    "sparse_diagonals": LibraryKind(
         _list_class_names("dia"),
         lambda matrix: (matrix.shape, matrix.data, matrix.offsets),
         _build_diagonals,
     ),
-    "sparse_lists": Kind(
+    "sparse_lists": LibraryKind(
         _list_class_names("lil"), lambda matrix: _split_compressed(matrix.tocsr()), _build_lil
     ),
-    "sparse_keys": Kind(
+    "sparse_keys": LibraryKind(
         _list_class_names("dok"), lambda matrix: _split_coordinates(matrix.tocoo()), _build_dok
     ),
 }

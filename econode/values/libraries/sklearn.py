@@ -18,7 +18,7 @@ from typing import Any
 from econode.values.classes import has_hooks
 from econode.values.libraries import sklearn_fitted as fitted
 from econode.values.libraries.kind import (
-    Kind,
+    LibraryKind,
     build_attribute_dict,
     build_from_attributes,
     expect_array,
@@ -230,15 +230,19 @@ def _qualify_names(by_module: dict[str, str]) -> frozenset[str]:
     return qualify_names({f"sklearn.{module}": names for module, names in by_module.items()})
 
 
-def _make_kind(check: Callable[[Any], None], marker: str, **by_module: str) -> Kind:
-    return Kind(_qualify_names(by_module), _split, partial(_build_checked, check, marker))
+def _make_kind(check: Callable[[Any], None], marker: str, **by_module: str) -> LibraryKind:
+    return LibraryKind(_qualify_names(by_module), _split, partial(_build_checked, check, marker))
 
 
 KINDS = {
-    "estimator": Kind(_qualify_names(_PLAIN), _split, _build),
-    "own_estimator": Kind(frozenset(), split_attributes, build_from_attributes, _is_own_estimator),
-    "bunch": Kind(_qualify_names({"utils": "Bunch"}), lambda bunch: (dict(bunch),), _build_bunch),
-    "search": Kind(
+    "estimator": LibraryKind(_qualify_names(_PLAIN), _split, _build),
+    "own_estimator": LibraryKind(
+        frozenset(), split_attributes, build_from_attributes, _is_own_estimator
+    ),
+    "bunch": LibraryKind(
+        _qualify_names({"utils": "Bunch"}), lambda bunch: (dict(bunch),), _build_bunch
+    ),
+    "search": LibraryKind(
         _qualify_names({"model_selection": "GridSearchCV RandomizedSearchCV"}),
         _split_search,
         _build_search,
@@ -268,7 +272,7 @@ KINDS = {
     "k_means": _make_kind(
         fitted.check_centres, "cluster_centers_", cluster="KMeans MiniBatchKMeans"
     ),
-    "descent": Kind(
+    "descent": LibraryKind(
         _qualify_names(
             {
                 "linear_model": """PassiveAggressiveClassifier PassiveAggressiveRegressor

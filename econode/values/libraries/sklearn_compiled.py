@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import Any
 
 from econode.values.libraries.kind import (
-    Kind,
+    LibraryKind,
     expect_array,
     expect_indices,
     expect_integer,
@@ -168,10 +168,10 @@ def _build_loss(cls: type, options: Any, classes: int | None, is_hessian_constan
 
 
 KINDS = {
-    "search_tree": Kind(
+    "search_tree": LibraryKind(
         qualify_names({"sklearn.neighbors": "BallTree KDTree"}),
         _split_search_tree,
         _build_search_tree,
     ),
-    "loss": Kind(qualify_names({"sklearn._loss.loss": _LOSSES}), _split_loss, _build_loss),
+    "loss": LibraryKind(qualify_names({"sklearn._loss.loss": _LOSSES}), _split_loss, _build_loss),
 }

@@ -7,7 +7,7 @@ rebuilt from validated parts.
 import builtins
 from typing import Any
 
-from econode.values.libraries.kind import Kind, qualify_names, require, set_attributes
+from econode.values.libraries.kind import LibraryKind, qualify_names, require, set_attributes
 from econode.values.tree import expect
 
 _UNICODE_ERRORS = (UnicodeDecodeError, UnicodeEncodeError, UnicodeTranslateError)
@@ -91,11 +91,11 @@ _WRITTEN_AS_TEXT = {
 }
 
 KINDS = {
-    "exception": Kind(
+    "exception": LibraryKind(
         qualify_names(_EXCEPTIONS), _split_exception, _build_exception, _is_plain_exception
     ),
-    "stream": Kind(qualify_names({"io": "BytesIO StringIO"}), _split_stream, _build_stream),
-    "address": Kind(
+    "stream": LibraryKind(qualify_names({"io": "BytesIO StringIO"}), _split_stream, _build_stream),
+    "address": LibraryKind(
         qualify_names(_WRITTEN_AS_TEXT),
         lambda value: (str(value),),
         lambda cls, text: cls(expect(text, str)),

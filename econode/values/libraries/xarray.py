@@ -8,7 +8,7 @@ indexes.
 from importlib import import_module
 from typing import Any
 
-from econode.values.libraries.kind import Kind, check_keys, qualify_names, require
+from econode.values.libraries.kind import LibraryKind, check_keys, qualify_names, require
 from econode.values.tree import expect
 
 _ENCODINGS = frozenset(
@@ -111,9 +111,11 @@ def _build_dataset(cls: type, variables: Any, attrs: Any, encoding: Any, *coordi
 
 
 KINDS = {
-    "xarray_variable": Kind(
+    "xarray_variable": LibraryKind(
         qualify_names({"xarray": "Variable"}), _split_variable, _build_variable
     ),
-    "xarray_array": Kind(qualify_names({"xarray": "DataArray"}), _split_array, _build_array),
-    "xarray_dataset": Kind(qualify_names({"xarray": "Dataset"}), _split_dataset, _build_dataset),
+    "xarray_array": LibraryKind(qualify_names({"xarray": "DataArray"}), _split_array, _build_array),
+    "xarray_dataset": LibraryKind(
+        qualify_names({"xarray": "Dataset"}), _split_dataset, _build_dataset
+    ),
 }

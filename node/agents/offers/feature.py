@@ -5,7 +5,7 @@ manage the offers."""
 from functools import partial
 
 from node.agents.agent import Agent
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.card_writer import CardWriter
 from node.agents.departure import depart
 from node.agents.learning import PriceLearning
@@ -24,7 +24,7 @@ def _add_offers(node: NodeContext) -> None:
     services = node.services
     places = node.places.values()
     offers = services.add(
-        Offers(
+        SoldCapabilities(
             node.config,
             node.executor,
             node.key.public,
@@ -46,7 +46,7 @@ def _add_offers(node: NodeContext) -> None:
 
 def _add_agent(place: Place) -> None:
     services = place.services
-    offers = services[Offers]
+    offers = services[SoldCapabilities]
     services.add(Agent(place, offers, services[RunTracer].tell_run))
     services.add(PriceLearning(place, offers))
     services.add(Penalties(place, offers.get_name))

@@ -9,13 +9,13 @@ from identity.keys import compute_peer_id
 from node.agents.specifications import find_specification
 from node.schemas.capabilities import Capabilities, OfferedBy
 from node.schemas.needs import format_resources
-from protocols.ledger.seller_model import Agent
+from protocols.ledger.seller_model import SellerAccount
 
 
 def list_offered(
     offers: Iterable[tuple[bytes, Iterable[OfferedCapability]]],
     directory: Directory,
-    agent_records: Mapping[bytes, Agent] | None = None,
+    agent_records: Mapping[bytes, SellerAccount] | None = None,
 ) -> Capabilities:
     by_id: dict[bytes, tuple[OfferedCapability, list[bytes]]] = {}
     for agent, offered in offers:

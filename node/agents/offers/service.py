@@ -9,7 +9,7 @@ import trio
 
 from econode.agents.pricing import BY_PROGRAM
 from node.agents.blocked import USUAL_ANSWER_MS, explain_block
-from node.agents.capabilities import LEASE_SECONDS, Loan, Offers
+from node.agents.capabilities import LEASE_SECONDS, Loan, SoldCapabilities
 from node.agents.offers import schemas
 from node.agents.samples import Samples
 from node.agents.trials import Trials
@@ -25,7 +25,7 @@ from node.home.capability import (
     check_tolerance,
     make_spec,
 )
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.home.own_strategies import choose_strategy
 from node.machine.local_time import tell_clock
 from node.monitoring.penalties import Penalties
@@ -35,7 +35,7 @@ from node.services.direct_sellers import may_sell_directly
 from node.services.orders import order, require_rules
 from protocols.agents.answering import select_offerable
 from protocols.agents.plan_offer import make_offer
-from protocols.agents.samples import Sample
+from protocols.agents.samples import SampleDigests
 from protocols.ledger.checking import WAYS
 from protocols.ledger.named_rules import SINCE
 from protocols.ledger.operations.operation import CAPABILITIES_MAX
@@ -53,7 +53,7 @@ class OfferService:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._lock = trio.Lock()
         self._limits = read_limits(node.config)
         self._creator_tokens: dict[str, int] = {}
@@ -102,7 +102,7 @@ class OfferService:
             self._creator_tokens[name] = asker.grant.id
         if wanted.sample is not None and WAYS[entry.verification].reruns:
             digests = map(bytes.fromhex, (wanted.sample.input, wanted.sample.output))
-            loan.sample = Sample(loan.spec.id, *digests)
+            loan.sample = SampleDigests(loan.spec.id, *digests)
         if difference := self._node.services[Trials].get_difference(loan.spec.id):
             raise _results_differ(difference)
         return self._describe(loan)
@@ -227,7 +227,7 @@ class OfferService:
         )
         return "exact" if is_common else "accepted"
 
-    async def _check_new_offer(self, entry: Capability, existing: Loan | None) -> None:
+    async def _check_new_offer(self, entry: CapabilityConfig, existing: Loan | None) -> None:
         if WAYS[entry.verification].is_scored and entry.judge is None and entry.tolerance is None:
             raise Problem(
                 "no-judge",
@@ -264,7 +264,7 @@ class OfferService:
                 status=409,
             )
 
-    async def _is_served_elsewhere(self, entry: Capability, existing: Loan) -> bool:
+    async def _is_served_elsewhere(self, entry: CapabilityConfig, existing: Loan) -> bool:
         """Whether the offer `existing`, which has the same name, belongs to another program that is
         still running. Its port is probed, because an offer stays valid briefly after its program
         ends. A program that is late with its renewals may be replaced, since it may be suspended.
@@ -312,11 +312,13 @@ class OfferService:
         )
 
 
-def _make_config_entry(request: schemas.OfferRequest, way: schemas.Verification) -> Capability:
+def _make_config_entry(
+    request: schemas.OfferRequest, way: schemas.Verification
+) -> CapabilityConfig:
     """Convert the request into the equivalent capability entry of config.toml."""
     url = f"http://node:{request.secret}@127.0.0.1:{request.port}/"
     priced = request.price is not None
-    entry_type = HostedFileCommand if request.files else Capability
+    entry_type = HostedFileCommand if request.files else CapabilityConfig
     return entry_type(
         name=request.name,
         version=request.version,
@@ -337,7 +339,7 @@ def _make_config_entry(request: schemas.OfferRequest, way: schemas.Verification)
     )
 
 
-def _already_offered(entry: Capability, by_whom: str, remedy: str) -> Problem:
+def _already_offered(entry: CapabilityConfig, by_whom: str, remedy: str) -> Problem:
     return Problem(
         "already-offered",
         f"capability {entry.name} version {entry.version} cannot be offered twice:"

@@ -12,7 +12,7 @@ from node.place import Place
 from protocols.agents.own_prices import make_bid
 from protocols.agents.strategies import view_duty
 from protocols.ledger.duties import Duty
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 _SECONDS_MIN = 0.05
 """With less time than this left for a price, the agent passes without asking."""
@@ -79,7 +79,7 @@ class OwnBids:
             self.undecided.discard(key)
         self._wake()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         """Show each pricer the awards of its name and version, whatever their descriptions."""
         state = self._place.chain.state
         me = self._place.node.key.public

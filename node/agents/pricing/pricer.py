@@ -5,12 +5,12 @@ import logging
 import trio
 
 from econode.agents.pricing import JobToPrice
-from node.agents.pricing.sources import NoPrice, Source
+from node.agents.pricing.sources import NoPrice, PriceSource
 from node.home.capability import CapabilitySpec
 from node.logger.lines import about
-from protocols.agents.own_prices import CallRounds, PostedAsk, Sales
+from protocols.agents.own_prices import CallRounds, PostedAsk, RecentPrices
 from protocols.agents.strategies import Cost
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 
 logger = logging.getLogger("econode.agent")
 
@@ -25,11 +25,11 @@ FORMER_QUOTE_SECONDS = 2.0
 class Pricer:
     """Asks the owner's code for prices, and keeps the sales that it sees and its last failure."""
 
-    def __init__(self, spec: CapabilitySpec, cost: Cost, source: Source) -> None:
+    def __init__(self, spec: CapabilitySpec, cost: Cost, source: PriceSource) -> None:
         self.spec = spec
         self.cost = cost
         self.source = source
-        self.tasks = Sales()
+        self.tasks = RecentPrices()
         self.calls = CallRounds()
         self.standing_price = cost.base
         """The last price that the code has named for no particular task. `ask` follows it."""
@@ -46,7 +46,9 @@ class Pricer:
         self._turn = trio.StrictFIFOLock()
         self._warning, self._warned_at = "", float("-inf")
 
-    def describe_job(self, sales: Sales, load: Load, budget: int, cost: int) -> JobToPrice:
+    def describe_job(
+        self, sales: RecentPrices, load: CapabilityLoad, budget: int, cost: int
+    ) -> JobToPrice:
         """A direct call in a market with these sales. The caller adds the fields of a task."""
         opening_price = min(cost if self.rival is None else self.rival, budget)
         return JobToPrice(

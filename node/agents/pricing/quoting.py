@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import trio
 
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.pricing.pricer import Pricer
 from node.agents.supply import read_seller
 from node.agents.work.limits import read_limits
@@ -29,7 +29,7 @@ after RETRY_ROUNDS while the owner's code fails."""
 class Quoting:
     """Renews each pricer's standing price."""
 
-    def __init__(self, node: NodeContext, offers: Offers) -> None:
+    def __init__(self, node: NodeContext, offers: SoldCapabilities) -> None:
         self._node = node
         self._offers = offers
 

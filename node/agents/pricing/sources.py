@@ -16,7 +16,7 @@ from econode.agents.calling import RunFailed
 from econode.agents.pricing import JobToPrice
 from econode.agents.serving import PRICE_PATH
 from identity.schema import U63
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.agents.work.services import call_service
 from node.agents.work.worker_process import WorkerEnded, WorkerProcess
 from node.home.folder import SCRATCH_NAME
@@ -38,12 +38,12 @@ class _Reply(msgspec.Struct, frozen=True):
     error: str = ""
 
 
-class Source(Protocol):
+class PriceSource(Protocol):
     """The owner's code for one capability. It is asked for one price at a time."""
 
     description: str
 
-    async def run(self, folder: Path, limits: Limits) -> None:
+    async def run(self, folder: Path, limits: CallLimits) -> None:
         """Keep the code ready until cancelled. `folder` is the node's home."""
 
     async def wait_loaded(self) -> None:
@@ -61,7 +61,7 @@ class ProgramSource:
     def __init__(self, url: str) -> None:
         self._url = str(httpx.URL(url).copy_with(path=PRICE_PATH))
 
-    async def run(self, folder: Path, limits: Limits) -> None:
+    async def run(self, folder: Path, limits: CallLimits) -> None:
         """Nothing to do: the owner runs the program."""
 
     async def wait_loaded(self) -> None:
@@ -88,7 +88,7 @@ class StrategySource:
         self._load_error = ""
         self._loaded, self._broken = trio.Event(), trio.Event()
 
-    async def run(self, folder: Path, limits: Limits) -> None:
+    async def run(self, folder: Path, limits: CallLimits) -> None:
         while True:
             try:
                 await self._run_process(folder, limits)
@@ -97,7 +97,7 @@ class StrategySource:
                 self._loaded.set()
                 await trio.sleep(RELOAD_SECONDS)
 
-    async def _run_process(self, folder: Path, limits: Limits) -> None:
+    async def _run_process(self, folder: Path, limits: CallLimits) -> None:
         path = (str(Path(node.__file__).parents[1]), str(folder.absolute()), *sys.path)
         process = await WorkerProcess.start(
             folder.absolute() / SCRATCH_NAME / token_hex(8),

@@ -18,8 +18,8 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.avoided import ForgivenessListener
-from protocols.agents.ranking.choice import Demand, Ranking
-from protocols.agents.ranking.records import Counts, Rating, TrackRecord
+from protocols.agents.ranking.choice import OrderDemand, SellerRanking
+from protocols.agents.ranking.records import AnswerCounts, ResultRating, TrackRecord
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO
 
@@ -53,9 +53,9 @@ def get_grant_id() -> int | None:
     return None if asker is None else asker.grant.id
 
 
-def make_demand(items: int, will_judge: bool, wrong_cost: float | None) -> Demand:
+def make_demand(items: int, will_judge: bool, wrong_cost: float | None) -> OrderDemand:
     """The demand of a request that gives its `wrong_cost` in credits."""
-    return Demand(items, will_judge, None if wrong_cost is None else round(wrong_cost * MICRO))
+    return OrderDemand(items, will_judge, None if wrong_cost is None else round(wrong_cost * MICRO))
 
 
 class RatingBook(ForgivenessListener):
@@ -129,13 +129,13 @@ class RatingBook(ForgivenessListener):
                 raise
             self._save_error = None
 
-    def rank(self, capability: str) -> Ranking:
+    def rank(self, capability: str) -> SellerRanking:
         """The ranking of a capability's sellers. Use it before the next `await`."""
-        return Ranking(self._records.get(capability, {}), self._hearsay.read(capability))
+        return SellerRanking(self._records.get(capability, {}), self._hearsay.read(capability))
 
-    def rank_for_order(self, capability: str) -> Ranking:
+    def rank_for_order(self, capability: str) -> SellerRanking:
         """Like `rank`, for a caller that goes on to count its choice in the records."""
-        return Ranking(self._edit(capability), self._hearsay.read(capability))
+        return SellerRanking(self._edit(capability), self._hearsay.read(capability))
 
     def put(self, id_: str, purchase: RatedPurchase) -> None:
         """Add a purchase, or note a change of it."""
@@ -172,7 +172,7 @@ class RatingBook(ForgivenessListener):
         record.delivered += items
         record.unrated += unplanned
 
-    def rate(self, id_: str, purchase: RatedPurchase, counts: Counts) -> None:
+    def rate(self, id_: str, purchase: RatedPurchase, counts: AnswerCounts) -> None:
         """Rate a purchase in the name of the running request. That replaces its earlier rating,
         unless that one is public and this one would not be."""
         earlier, was_public = purchase.counts, purchase.is_public
@@ -182,12 +182,14 @@ class RatingBook(ForgivenessListener):
         self.put(id_, purchase)
         name, now_ms = id_[-_RESULT_NAME_CHARS:], read_clock_ms()
         record = self._edit_record(purchase.capability, purchase.seller)
-        record.rate(Rating(name, counts, purchase.is_public), earlier, now_ms)
+        record.rate(ResultRating(name, counts, purchase.is_public), earlier, now_ms)
         had_blamed = earlier is not None and not earlier.wrong
         if purchase.rejecter and (had_blamed or not counts.wrong):
-            blame = Rating(name, Counts(wrong=int(not counts.wrong)), purchase.is_public)
+            blame = ResultRating(
+                name, AnswerCounts(wrong=int(not counts.wrong)), purchase.is_public
+            )
             rejecter = self._edit_record(purchase.capability, purchase.rejecter)
-            rejecter.rate(blame, Counts(wrong=1) if had_blamed else None, now_ms)
+            rejecter.rate(blame, AnswerCounts(wrong=1) if had_blamed else None, now_ms)
         was_taken_back = was_public and earlier is not None and earlier.wrong > 0
         is_taken_back = purchase.is_public and counts.wrong > 0
         if id_.startswith(CALL_PREFIX) and was_taken_back != is_taken_back:

@@ -11,7 +11,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.services.inviter_book import InviterBook
 from node.services.raters import list_raters
-from protocols.agents.ranking.records import Counts
+from protocols.agents.ranking.records import AnswerCounts
 from protocols.agents.ranking.reports import REPORTS_ADDRESS, Hearsay, Report, decode_reports
 
 _CACHE_SECONDS = 2.0
@@ -26,7 +26,7 @@ class HearsayReader:
         self._node = node
         self._inviters = node.services.list_of(InviterBook)
         self._decoded: dict[bytes, tuple[Report, ...]] = {}
-        self._by_capability: dict[str, dict[bytes, dict[bytes, Counts]]] = {}
+        self._by_capability: dict[str, dict[bytes, dict[bytes, AnswerCounts]]] = {}
         self._credits: dict[bytes, int] = {}
         self._cached: dict[str, Hearsay] = {}
         self._find_family = cache(self._trace_family)

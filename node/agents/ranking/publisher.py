@@ -10,7 +10,7 @@ from identity.errors import InvalidBytes
 from node.agents.ranking.book import RatingBook
 from node.place import NodeContext
 from node.services.raters import publish_ratings
-from protocols.agents.ranking.records import Counts
+from protocols.agents.ranking.records import AnswerCounts
 from protocols.agents.ranking.reports import (
     REPORTS_ADDRESS,
     REPORTS_MAX,
@@ -90,7 +90,7 @@ class RatingPublisher:
 
 def _has_news(reports: tuple[Report, ...], published: tuple[Report, ...]) -> bool:
     now, before = (
-        {(x.capability, x.seller): Counts(x.right, x.wrong).generous_ppm for x in each}
+        {(x.capability, x.seller): AnswerCounts(x.right, x.wrong).generous_ppm for x in each}
         for each in (reports, published)
     )
     return now.keys() != before.keys() or any(abs(now[x] - before[x]) >= _NEWS_PPM for x in now)

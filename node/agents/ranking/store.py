@@ -9,7 +9,7 @@ from msgspec.msgpack import decode
 
 from node.agents.ranking.words import IN_PLACE_OF_FAVOURITE
 from node.machine.database import LazyDatabase
-from protocols.agents.ranking.records import Counts, TrackRecord
+from protocols.agents.ranking.records import AnswerCounts, TrackRecord
 
 FILE = "ratings.sqlite3"
 VERSION = 1
@@ -62,7 +62,7 @@ class RatedPurchase(msgspec.Struct, kw_only=True, omit_defaults=True):
     why: str = ""
     """Why a task was meant for the `favourite`."""
     warning: str = ""
-    counts: Counts | None = None
+    counts: AnswerCounts | None = None
     is_public: bool = False
     rejecter: bytes = b""
     """A seller that has rejected this input before. It was wrong if this result is right."""

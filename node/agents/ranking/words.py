@@ -3,19 +3,19 @@
 from urllib.parse import quote
 
 from econode.text.quantities import format_count
-from protocols.agents.ranking.choice import Choice, Estimate
-from protocols.agents.ranking.records import Counts
+from protocols.agents.ranking.choice import Estimate, SellerChoice
+from protocols.agents.ranking.records import AnswerCounts
 from protocols.calls.rates import MICRO
 
 BY_AUCTION = "it has won the auction"
 IN_PLACE_OF_FAVOURITE = "its record is good enough, and it has outbid or replaced the favourite"
 
 
-def describe_counts(counts: Counts) -> str:
+def describe_counts(counts: AnswerCounts) -> str:
     return f"{counts.right:,} right, {counts.wrong:,} wrong"
 
 
-def explain_choice(choice: Choice) -> str:
+def explain_choice(choice: SellerChoice) -> str:
     """Why the favourite gets the order."""
     favourite = choice.favourite
     record = _describe_record(favourite)
@@ -36,7 +36,7 @@ def explain_choice(choice: Choice) -> str:
     )
 
 
-def warn_of_choice(choice: Choice, capability: str) -> str:
+def warn_of_choice(choice: SellerChoice, capability: str) -> str:
     """A warning if the order must go to a bad seller; else empty. It has no counts, so that a
     client can tell a repetition."""
     if not all(each.is_bad for each in (*choice.invited, *choice.passed_over)):

@@ -12,7 +12,7 @@ from node.agents.work.context import RunContext
 from node.agents.work.limits import read_limits
 from node.home.config import Config
 from node.machine.gpus import ASSIGNED_GPUS, list_gpus
-from protocols.sharing.queue import Claim, FairQueue
+from protocols.sharing.queue import FairQueue, ResourceClaim
 
 _MEMORY_BITS = 5
 """Detected memory is rounded down to this many bits, so similar machines make equal offers."""
@@ -57,7 +57,7 @@ def _assign_gpus(names: tuple[str, ...]) -> Iterator[None]:
         ASSIGNED_GPUS.reset(token)
 
 
-class Admission:
+class RunAdmission:
     """Admits the runs of one executor. `serves` says whether a capability is run for a buyer.
 
     Commands, and the functions and tasks that state their needs, wait in one `queue`. Others do not
@@ -73,8 +73,8 @@ class Admission:
         self.resources = resources or Resources()
         self.queue = FairQueue(self.resources.amounts)
         self._serves = serves
-        self._listeners: dict[Claim, Callable[[], None]] = {}
-        self._assigned_gpus: dict[Claim, tuple[str, ...]] = {}
+        self._listeners: dict[ResourceClaim, Callable[[], None]] = {}
+        self._assigned_gpus: dict[ResourceClaim, tuple[str, ...]] = {}
         self._is_gathering = False
         self.gpus = _choose_gpus(gpus, self.resources.gpus)
         self._allowed_gpus: set[str] | None = None
@@ -117,10 +117,10 @@ class Admission:
         """
         return self.queue.count_unclaimed()
 
-    def get_gpus(self, claim: Claim) -> tuple[str, ...]:
+    def get_gpus(self, claim: ResourceClaim) -> tuple[str, ...]:
         return self._assigned_gpus[claim]
 
-    def join(self, listeners: Mapping[Claim, Callable[[], None]]) -> None:
+    def join(self, listeners: Mapping[ResourceClaim, Callable[[], None]]) -> None:
         """Queue claims. Each listener is called when its claim gets or loses its cores, perhaps at
         once. It must not change the queue."""
         self._listeners.update(listeners)
@@ -128,14 +128,14 @@ class Admission:
             self.queue.add(claim, trio.current_time())
         self._decide()
 
-    def leave(self, *claims: Claim) -> None:
+    def leave(self, *claims: ResourceClaim) -> None:
         for claim in claims:
             self.queue.remove(claim)
             self._listeners.pop(claim, None)
             self._assigned_gpus.pop(claim, None)
         self._decide()
 
-    def set_suspended(self, claim: Claim, is_suspended: bool) -> None:
+    def set_suspended(self, claim: ResourceClaim, is_suspended: bool) -> None:
         """Take the cores of a claim that has started, or let it wait for them again."""
         if is_suspended:
             self.queue.suspend(claim)
@@ -169,7 +169,7 @@ class Admission:
             with _assign_gpus(tuple(self.gpus[: needs.gpus])):
                 yield
             return
-        claim = Claim(buyer, needs.amounts, goes_first=not buyer)
+        claim = ResourceClaim(buyer, needs.amounts, goes_first=not buyer)
         granted = trio.Event()
         try:
             self.join({claim: granted.set})

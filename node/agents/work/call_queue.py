@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import trio
 
-from node.agents.work.admission import Admission
+from node.agents.work.admission import RunAdmission
 from node.agents.work.guests import Guests
-from node.agents.work.outcomes import ExecutorClosed, Failed, Reason, Timed
+from node.agents.work.outcomes import ExecutorClosed, FailedRun, FailureReason, Timed
 from node.agents.work.pace import RunTracker
-from node.agents.work.registry import Registry
-from node.agents.work.runners.base import Run
+from node.agents.work.registry import CapabilityRegistry
+from node.agents.work.runners.base import CapabilityRun
 from node.machine import open_files
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 
 # Calls that may wait for a free worker; one more is refused.
 WAITING_MAX = 1024
@@ -22,19 +22,19 @@ WAITING_MAX = 1024
 class CallQueue:
     """The runs that hold one of the `workers`, or wait for one."""
 
-    def __init__(self, workers: int, registry: Registry) -> None:
+    def __init__(self, workers: int, registry: CapabilityRegistry) -> None:
         self.workers = workers
         self._registry = registry
         self._slots = trio.CapacityLimiter(workers)
         self._multi_slot_lock = trio.StrictFIFOLock()
         self.guests = Guests(self._slots)
-        self.admission = Admission()
+        self.admission = RunAdmission()
         self.pace = RunTracker()
         self._call_scopes: set[trio.CancelScope] = set()
         self._last_call_ended = trio.Event()
         self.is_open = False
 
-    def get_load(self, capability_id: bytes) -> Load:
+    def get_load(self, capability_id: bytes) -> CapabilityLoad:
         pool = self._registry.lent_slots.get(capability_id, self._slots)
         bytes_max = self._registry.get_limits(capability_id).input_bytes_max
         load = self.pace.get_load(capability_id, pool, bytes_max)
@@ -60,18 +60,18 @@ class CallQueue:
             yield
 
     async def run_on_worker(
-        self, run: Run, work: Callable[[], Awaitable[Timed | Failed]]
-    ) -> Timed | Failed:
+        self, run: CapabilityRun, work: Callable[[], Awaitable[Timed | FailedRun]]
+    ) -> Timed | FailedRun:
         """Wait for a worker and for the resources that the task needs, then run and time `work`."""
         capability_id = run.spec.id
         context = run.context
         if pause_reason := self.guests.find_refusal(context):
-            return Failed(Reason.UNREACHABLE, pause_reason, is_handed_back=True)
+            return FailedRun(FailureReason.UNREACHABLE, pause_reason, is_handed_back=True)
         if refusal := self.admission.find_refusal(capability_id, context):
-            return Failed(Reason.REFUSED, refusal)
+            return FailedRun(FailureReason.REFUSED, refusal)
         slots = self._registry.lent_slots.get(capability_id, self._slots)
         if slots.statistics().tasks_waiting >= WAITING_MAX:
-            return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
+            return FailedRun(FailureReason.REFUSED, f"{WAITING_MAX} calls are waiting already")
         if not self.is_open:
             raise ExecutorClosed("this node's task runner is not running")
         scope = trio.CancelScope()
@@ -87,7 +87,7 @@ class CallQueue:
                     await open_files.wait_for_room()
                     tracked.began_s = trio.current_time()
                     outcome = await work()
-                    if isinstance(outcome, Failed):
+                    if isinstance(outcome, FailedRun):
                         return outcome
                     if context.turn is None:  # a turn is only part of a task, so is not timed
                         self.pace.record_run_time(tracked)
@@ -98,7 +98,7 @@ class CallQueue:
             if not self._call_scopes:
                 self._last_call_ended.set()
         if run.visit.ended_by and not scope.cancel_called:
-            return Failed(Reason.UNREACHABLE, run.visit.ended_by, is_handed_back=True)
+            return FailedRun(FailureReason.UNREACHABLE, run.visit.ended_by, is_handed_back=True)
         raise ExecutorClosed("this node's task runner stopped during the run")
 
     async def end_calls(self) -> None:

@@ -10,7 +10,7 @@ import trio
 from crdt.facts.tasks import TaskTerms
 from econode.agents.calling import RunFailed
 from econode.formats.file_list import NamedFile
-from node.machine.turn import Turn
+from node.machine.turn import PackTurns
 
 NO_FILE = "file"
 """The failure reason of a run that cannot get or store a file. Such a failure does not count
@@ -46,7 +46,7 @@ class RunContext:
     fetch: Callable[[NamedFile], Awaitable[Path]] = _refuse_fetch
     keep: Callable[[Path], Awaitable[NamedFile]] = _refuse_keep
     emit: Emit | None = None
-    turn: Turn | None = None
+    turn: PackTurns | None = None
     is_owed: bool = False
 
     def with_untimed_fetch(self, timer: trio.CancelScope) -> RunContext:

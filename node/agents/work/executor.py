@@ -18,32 +18,32 @@ import trio
 
 from crdt.facts.resources import Amounts, Needs
 from node.agents.work import running
-from node.agents.work.admission import Admission
+from node.agents.work.admission import RunAdmission
 from node.agents.work.call_queue import CallQueue
 from node.agents.work.context import NO_TASK, RunContext
 from node.agents.work.guests import Visit
 from node.agents.work.items import ItemsRun
-from node.agents.work.limits import Limits as Limits
+from node.agents.work.limits import CallLimits as CallLimits
 from node.agents.work.limits import count_workers
 from node.agents.work.limits import read_limits as read_limits
 from node.agents.work.outcomes import Completed as Completed
 from node.agents.work.outcomes import ExecutorClosed as ExecutorClosed
-from node.agents.work.outcomes import Failed as Failed
+from node.agents.work.outcomes import FailedRun as FailedRun
+from node.agents.work.outcomes import FailureReason as FailureReason
 from node.agents.work.outcomes import Outcome as Outcome
-from node.agents.work.outcomes import Reason as Reason
 from node.agents.work.outcomes import Timed, TurnRun, make_outcome
 from node.agents.work.outcomes import convert_failure as convert_failure
-from node.agents.work.registry import Registry
+from node.agents.work.registry import CapabilityRegistry
 from node.agents.work.run_logs import RunLogs
 from node.agents.work.runners import RUNNERS
-from node.agents.work.runners.base import Run, Runner, RunnerContext
+from node.agents.work.runners.base import CapabilityRun, CapabilityRunner, RunnerContext
 from node.agents.work.worker_process import remove_tree
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config, Storage
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 
 
-class Executor:
+class CapabilityExecutor:
     """Runs capabilities, at most `workers` at a time, others wait in order.
 
     `scratch` belongs to the executor alone: it is emptied at start. `folder` is the config's
@@ -53,7 +53,7 @@ class Executor:
     def __init__(
         self,
         specs: Iterable[CapabilitySpec],
-        limits: Limits,
+        limits: CallLimits,
         workers: int,
         scratch: Path,
         folder: Path | None = None,
@@ -63,7 +63,7 @@ class Executor:
             raise InvalidCapability(f"workers must be at least 1, it is {workers}")
         self.logs = RunLogs()
         folder = (folder or Path.cwd()).absolute()
-        self._registry = Registry(specs, limits, folder)
+        self._registry = CapabilityRegistry(specs, limits, folder)
         self._queue = CallQueue(workers, self._registry)
         self.health = self._registry.health
         self.guests = self._queue.guests
@@ -75,15 +75,15 @@ class Executor:
             resolve_name(f"node.agents.work.runners.{name}")(self._runner_context)
             for name in RUNNERS
         )
-        self._runs_by_name: dict[bytes | None, Run] = {}
+        self._runs_by_name: dict[bytes | None, CapabilityRun] = {}
         self._nursery: trio.Nursery | None = None
 
     @property
-    def admission(self) -> Admission:
+    def admission(self) -> RunAdmission:
         return self._queue.admission
 
     @admission.setter
-    def admission(self, admission: Admission) -> None:
+    def admission(self, admission: RunAdmission) -> None:
         self._queue.admission = admission
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -117,7 +117,7 @@ class Executor:
         for leftover in self._runner_context.scratch.iterdir():
             remove_tree(leftover)
 
-    def lend(self, spec: CapabilitySpec, jobs: int, limits: Limits | None = None) -> None:
+    def lend(self, spec: CapabilitySpec, jobs: int, limits: CallLimits | None = None) -> None:
         """Add or replace a lent capability, an HTTP service that takes `jobs` calls at a time.
 
         `limits` replaces the executor's default limits for it. Only those on time, input size and
@@ -151,7 +151,7 @@ class Executor:
         for runner in self._runner_context.runners:
             await runner.end_idle()
 
-    def list_runners(self) -> list[Runner]:
+    def list_runners(self) -> list[CapabilityRunner]:
         return list(self._runner_context.runners)
 
     def list_specs(self) -> list[CapabilitySpec]:
@@ -169,7 +169,7 @@ class Executor:
         for runner in self._runner_context.runners:
             runner.forget(capability_id)
 
-    def get_load(self, capability_id: bytes) -> Load:
+    def get_load(self, capability_id: bytes) -> CapabilityLoad:
         """The load of the workers that serve a capability: their queued and running calls, the
         capability's recent run times, and the machine's free resources.
         """
@@ -192,7 +192,7 @@ class Executor:
         """Keep `count` idle workers alive, because work for them is expected."""
         self._runner_context.kept = max(1, count)
 
-    def get_limits(self, capability_id: bytes) -> Limits:
+    def get_limits(self, capability_id: bytes) -> CallLimits:
         """The limits that hold for a run of this capability."""
         return self._registry.get_limits(capability_id)
 
@@ -220,7 +220,7 @@ class Executor:
         kills the run. Raises ExecutorClosed if the executor is not running.
         """
 
-        async def work(runner: Runner, run: Run) -> Outcome:
+        async def work(runner: CapabilityRunner, run: CapabilityRun) -> Outcome:
             refusal = running.find_refusal(runner, run, data)
             if refusal is not None:  # without waiting for a worker
                 return make_outcome(refusal)
@@ -243,12 +243,12 @@ class Executor:
         name: bytes | None = None,
         lease_ms: int = 0,
         context: RunContext = NO_TASK,
-    ) -> ItemsRun | Failed:
+    ) -> ItemsRun | FailedRun:
         """Like `execute` for each of `items`, one after another on one worker. The limits apply to
-        each item separately. Returns `Failed` if the capability could not be run at all.
+        each item separately. Returns `FailedRun` if the capability could not be run at all.
         """
 
-        async def work(runner: Runner, run: Run) -> ItemsRun | Failed:
+        async def work(runner: CapabilityRunner, run: CapabilityRun) -> ItemsRun | FailedRun:
             call = partial(running.call_items, self.health, runner, run, items)
             return await self._queue.run_on_worker(run, call)
 
@@ -256,12 +256,12 @@ class Executor:
 
     async def execute_turn(
         self, capability_id: bytes, items: Sequence[bytes], context: RunContext
-    ) -> TurnRun | Failed:
+    ) -> TurnRun | FailedRun:
         """Make one call of the program with as many leading items as it accepts, and then free the
         worker.
         """
 
-        async def work(runner: Runner, run: Run) -> TurnRun | Failed:
+        async def work(runner: CapabilityRunner, run: CapabilityRun) -> TurnRun | FailedRun:
             call = partial(running.call_turn, self.health, runner, run, items)
             return await self._queue.run_on_worker(run, call)
 
@@ -273,19 +273,19 @@ class Executor:
         name: bytes | None,
         lease_ms: int,
         context: RunContext,
-        work: Callable[[Runner, Run], Awaitable[Timed | Failed]],
-    ) -> Timed | Failed:
-        outcome: Timed | Failed
+        work: Callable[[CapabilityRunner, CapabilityRun], Awaitable[Timed | FailedRun]],
+    ) -> Timed | FailedRun:
+        outcome: Timed | FailedRun
         with self.logs.open(name) as log:
             if (spec := self._registry.specs.get(id_)) is None:
-                outcome = Failed(Reason.REFUSED, f"no capability {id_.hex()[:64]} here")
+                outcome = FailedRun(FailureReason.REFUSED, f"no capability {id_.hex()[:64]} here")
             else:
                 is_lent = id_ in self._registry.lent_slots
                 limits = self.get_limits(id_)
                 visit = Visit(context, id_)
-                run = Run(spec, limits, name, lease_ms, context, log, is_lent, visit)
+                run = CapabilityRun(spec, limits, name, lease_ms, context, log, is_lent, visit)
                 outcome = await work(self._runner_context.find(spec), run)
-            if isinstance(outcome, Failed):
+            if isinstance(outcome, FailedRun):
                 log.failure = outcome.detail
                 log.limit = outcome.limit or ""
             return outcome

@@ -23,7 +23,7 @@ from node.machine.programs import find_flaw
 from node.sandbox.packages.interpreters import OWN
 
 if TYPE_CHECKING:
-    from node.agents.work.executor import Failed
+    from node.agents.work.executor import FailedRun
     from node.home.capability import CapabilitySpec
 
 logger = logging.getLogger("econode.agent")
@@ -61,7 +61,7 @@ class _State:
     pauses: int = 0
 
 
-class Health:
+class CapabilityHealth:
     """The health of one executor's capabilities. `on_change` is called when any changes."""
 
     def __init__(self, specs: Iterable[CapabilitySpec], folder: Path) -> None:
@@ -110,7 +110,7 @@ class Health:
             if state.obstacle
         )
 
-    def note(self, capability: bytes, failed: Failed | None) -> None:
+    def note(self, capability: bytes, failed: FailedRun | None) -> None:
         """Note how a run ended; None if it succeeded."""
         state = self._states.get(capability)
         if state is None:

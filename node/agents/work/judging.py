@@ -11,7 +11,13 @@ import re
 
 from crdt.facts.tasks import SCORE_MAX
 from node.agents.work.context import NO_TASK, RunContext
-from node.agents.work.executor import Completed, Executor, Failed, Outcome, Reason
+from node.agents.work.executor import (
+    CapabilityExecutor,
+    Completed,
+    FailedRun,
+    FailureReason,
+    Outcome,
+)
 
 SCORE_BYTES_MAX = 16
 _SCORE = re.compile(rb"\s*([0-9]{1,3})\s*\Z")
@@ -34,13 +40,13 @@ def parse_score(answer: bytes) -> int | None:
 
 
 async def run_judge(
-    executor: Executor,
+    executor: CapabilityExecutor,
     capability: bytes,
     judge: bytes | None,
     given: bytes,
     output: bytes,
     context: RunContext = NO_TASK,
-) -> int | Failed:
+) -> int | FailedRun:
     """Score `output`. Cancelling kills the run. Raises ExecutorClosed."""
     outcome: Outcome
     if judge is None:
@@ -49,9 +55,11 @@ async def run_judge(
             return SCORE_MAX if outcome.output == output else 0
         return outcome
     outcome = await executor.execute(judge, encode_case(given, output), context=context)
-    if isinstance(outcome, Failed):
+    if isinstance(outcome, FailedRun):
         return outcome
     score = parse_score(outcome.output)
     if score is None:
-        return Failed(Reason.CRASHED, f"the judge's answer is not a number from 0 to {SCORE_MAX}")
+        return FailedRun(
+            FailureReason.CRASHED, f"the judge's answer is not a number from 0 to {SCORE_MAX}"
+        )
     return score

@@ -16,7 +16,7 @@ AUTOMATIC_BYTES_MIN = 512 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class CallLimits:
     """The limits of one call. `processes_max` is in addition to the processes that the system user
     already runs, and is not enforced for root.
     """
@@ -36,10 +36,10 @@ class Limits:
                 raise InvalidCapability(f"limit {name} must be positive, it is {value}")
 
 
-def read_limits(settings: Config, own: Mapping[str, float] | None = None) -> Limits:
+def read_limits(settings: Config, own: Mapping[str, float] | None = None) -> CallLimits:
     """The limits of a task's run: those of config.toml, overridden by the capability's `own`."""
     values: dict[str, Any] = {
-        field.name: getattr(settings.limits, field.name) for field in fields(Limits)
+        field.name: getattr(settings.limits, field.name) for field in fields(CallLimits)
     }
     values |= own or {}
     values["wall_s"] = values["wall_s"] or TASK_SECONDS
@@ -49,10 +49,10 @@ def read_limits(settings: Config, own: Mapping[str, float] | None = None) -> Lim
         or settings.agent.memory_bytes
         or min(max(read_memory_bytes() // 2, AUTOMATIC_BYTES_MIN), read_shareable_bytes())
     )
-    return Limits(**values)
+    return CallLimits(**values)
 
 
-def read_method_limits(settings: Config) -> Limits:
+def read_method_limits(settings: Config) -> CallLimits:
     """The limits of an actor's method. Its default time limit is short, since a caller waits."""
     return replace(read_limits(settings), wall_s=settings.limits.wall_s or METHOD_SECONDS)
 

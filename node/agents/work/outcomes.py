@@ -17,7 +17,7 @@ class ExecutorClosed(EconodeError):
     """The executor stopped before the call was done: the node is ending."""
 
 
-class Reason(enum.StrEnum):
+class FailureReason(enum.StrEnum):
     """Why a call has no output."""
 
     CRASHED = "crashed"  # it raised, exited, was killed by a signal or left processes behind
@@ -38,7 +38,7 @@ class Completed:
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class FailedRun:
     """A run without an output.
 
     `is_passing`: the failure is transient, so the same run may work a moment later. `rejection`:
@@ -46,7 +46,7 @@ class Failed:
     that the run hit. `is_handed_back`: the run was stopped because the owner needs the machine.
     """
 
-    reason: Reason
+    reason: FailureReason
     detail: str
     is_passing: bool = field(default=False, compare=False)
     rejection: str | None = None
@@ -67,7 +67,7 @@ class TurnRun:
     run_us: int = 0
 
 
-Outcome = Completed | Failed
+Outcome = Completed | FailedRun
 Timed = TypeVar("Timed", Completed, ItemsRun, TurnRun)
 
 
@@ -77,6 +77,10 @@ def make_outcome(result: RunResult) -> Outcome:
     return convert_failure(result)
 
 
-def convert_failure(failed: RunFailed) -> Failed:
-    reason = Reason(failed.reason) if failed.reason in set(Reason) else Reason.REFUSED
-    return Failed(reason, failed.detail, failed.is_passing, failed.rejection, failed.limit)
+def convert_failure(failed: RunFailed) -> FailedRun:
+    reason = (
+        FailureReason(failed.reason)
+        if failed.reason in set(FailureReason)
+        else FailureReason.REFUSED
+    )
+    return FailedRun(reason, failed.detail, failed.is_passing, failed.rejection, failed.limit)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import trio
 
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 
 RUNS_KEPT = 16
 """Newest run times that are kept for each capability."""
@@ -52,7 +52,9 @@ class RunTracker:
     def forget(self, capability: bytes) -> None:
         self._times.pop(capability, None)
 
-    def get_load(self, capability: bytes, pool: trio.CapacityLimiter, input_bytes_max: int) -> Load:
+    def get_load(
+        self, capability: bytes, pool: trio.CapacityLimiter, input_bytes_max: int
+    ) -> CapabilityLoad:
         now = trio.current_time()
         runs = [run for run in self._runs if run.pool is pool]
         means_ms = {id_: self._get_mean_ms(id_, now) for id_ in {run.capability for run in runs}}
@@ -63,11 +65,13 @@ class RunTracker:
             mean_ms = means_ms[run.capability]
             backlog_ms += mean_ms - spent_ms if spent_ms < mean_ms else spent_ms
         times_ms = self._list_times_ms(capability, now)
-        return Load(int(pool.total_tokens), times_ms, len(runs), backlog_ms, input_bytes_max)
+        return CapabilityLoad(
+            int(pool.total_tokens), times_ms, len(runs), backlog_ms, input_bytes_max
+        )
 
     def _list_times_ms(self, capability: bytes, now: float) -> tuple[int, ...]:
         times = self._times.get(capability, ())
         return tuple(run_ms for ended_s, run_ms in times if now < ended_s + RUN_KEPT_SECONDS)
 
     def _get_mean_ms(self, capability: bytes, now: float) -> int:
-        return Load(1, self._list_times_ms(capability, now)).mean_ms
+        return CapabilityLoad(1, self._list_times_ms(capability, now)).mean_ms

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import trio
 
-from node.agents.work.health import Health
-from node.agents.work.limits import Limits
+from node.agents.work.health import CapabilityHealth
+from node.agents.work.limits import CallLimits
 from node.home.capability import CapabilitySpec, InvalidCapability
 
 
-class Registry:
+class CapabilityRegistry:
     """`specs` has the capabilities by id. `limits` hold for those without limits of their own."""
 
-    def __init__(self, specs: Iterable[CapabilitySpec], limits: Limits, folder: Path) -> None:
+    def __init__(self, specs: Iterable[CapabilitySpec], limits: CallLimits, folder: Path) -> None:
         self.specs: dict[bytes, CapabilitySpec] = {}
         for spec in specs:
             if spec.id in self.specs:
@@ -25,14 +25,14 @@ class Registry:
         self.limits = limits
         self.lent_slots: dict[bytes, trio.CapacityLimiter] = {}
         """The concurrency limit of each lent capability; such calls use none of our workers."""
-        self._lent_limits: dict[bytes, Limits] = {}
-        self.health = Health(self.specs.values(), folder)
+        self._lent_limits: dict[bytes, CallLimits] = {}
+        self.health = CapabilityHealth(self.specs.values(), folder)
 
     def add(self, spec: CapabilitySpec) -> None:
         self.specs[spec.id] = spec
         self.health.add(spec)
 
-    def lend(self, spec: CapabilitySpec, jobs: int, limits: Limits | None) -> None:
+    def lend(self, spec: CapabilitySpec, jobs: int, limits: CallLimits | None) -> None:
         self._lent_limits[spec.id] = limits or self.limits
         self.lent_slots.setdefault(spec.id, trio.CapacityLimiter(jobs)).total_tokens = jobs
         self.add(spec)
@@ -43,5 +43,5 @@ class Registry:
         del self.specs[capability_id]
         self.health.remove(capability_id)
 
-    def get_limits(self, capability_id: bytes) -> Limits:
+    def get_limits(self, capability_id: bytes) -> CallLimits:
         return self._lent_limits.get(capability_id, self.limits)

@@ -9,17 +9,19 @@ import trio
 
 from econode.agents import worker
 from econode.agents.calling import RunFailed, make_limit_failure, make_timeout_failure
-from node.agents.work.health import Health
+from node.agents.work.health import CapabilityHealth
 from node.agents.work.items import ItemsRun, RunResult, run_items
-from node.agents.work.outcomes import Failed, TurnRun, convert_failure
-from node.agents.work.runners.base import Run, Runner
+from node.agents.work.outcomes import FailedRun, TurnRun, convert_failure
+from node.agents.work.runners.base import CapabilityRun, CapabilityRunner
 
 PROGRESS_NAME = worker.PROGRESS_NAME
 """A run may write how far it is into this file of its working folder: a number of percent."""
 _PROGRESS_BYTES_MAX = 16
 
 
-async def call_one(health: Health, runner: Runner, run: Run, data: bytes) -> RunResult:
+async def call_one(
+    health: CapabilityHealth, runner: CapabilityRunner, run: CapabilityRun, data: bytes
+) -> RunResult:
     """Call the program once, within its time limit."""
     result = None
     wall_s = runner.get_wall_s(run)
@@ -39,8 +41,8 @@ async def call_one(health: Health, runner: Runner, run: Run, data: bytes) -> Run
 
 
 async def call_items(
-    health: Health, runner: Runner, run: Run, items: Sequence[bytes]
-) -> ItemsRun | Failed:
+    health: CapabilityHealth, runner: CapabilityRunner, run: CapabilityRun, items: Sequence[bytes]
+) -> ItemsRun | FailedRun:
     async def run_one(data: bytes) -> RunResult:
         refusal = find_refusal(runner, run, data)
         if refusal is None:
@@ -61,12 +63,16 @@ async def call_items(
         return convert_failure(failed)
 
 
-def _note_health(health: Health, runner: Runner, run: Run, result: RunResult) -> None:
+def _note_health(
+    health: CapabilityHealth, runner: CapabilityRunner, run: CapabilityRun, result: RunResult
+) -> None:
     if runner.counts_for_health(result):
         health.note(run.spec.id, None if isinstance(result, bytes) else convert_failure(result))
 
 
-async def call_turn(health: Health, runner: Runner, run: Run, items: Sequence[bytes]) -> TurnRun:
+async def call_turn(
+    health: CapabilityHealth, runner: CapabilityRunner, run: CapabilityRun, items: Sequence[bytes]
+) -> TurnRun:
     assert run.context.turn is not None
     run.context.turn.on_worker()
     if (refusal := find_refusal(runner, run, items[0])) is not None:
@@ -75,7 +81,7 @@ async def call_turn(health: Health, runner: Runner, run: Run, items: Sequence[by
     return TurnRun(results or [await call_one(health, runner, run, items[0])])
 
 
-def find_refusal(runner: Runner, run: Run, data: bytes) -> RunResult | None:
+def find_refusal(runner: CapabilityRunner, run: CapabilityRun, data: bytes) -> RunResult | None:
     if len(data) > run.limits.input_bytes_max:
         cause = f"its input is too large: {len(data)} bytes"
         return make_limit_failure("refused", cause, "input_bytes_max", run.limits)

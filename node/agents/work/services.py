@@ -30,10 +30,10 @@ from econode.agents.serving import (
 )
 from econode.formats.pack_format import decode_items, encode_items
 from node.agents.work.context import Emit
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.agents.work.openapi_bodies import BYTES
 from node.agents.work.run_logs import RunLog
-from node.agents.work.runners.base import Run
+from node.agents.work.runners.base import CapabilityRun
 from node.agents.work.service_errors import read_invalid_fields
 from node.text.causes import name_cause
 
@@ -43,7 +43,7 @@ LOG_TIMEOUT_SECONDS = 2.0
 """The timeout of one such request."""
 
 _TRANSIENT_STATUSES = (429, 502, 503, 504)
-_LIMIT_NAMES = frozenset(field.name for field in fields(Limits))
+_LIMIT_NAMES = frozenset(field.name for field in fields(CallLimits))
 _REPLY_OVERHEAD_BYTES = 32
 _ERROR_BYTES_MAX = 4 << 20
 _Failure = tuple[str, str, bool, str | None, str | None]
@@ -87,7 +87,7 @@ def _read_number(headers: httpx.Headers, name: str) -> int:
 
 async def call_hosted(
     client: httpx.AsyncClient,
-    run: Run,
+    run: CapabilityRun,
     data: bytes,
     bytes_max: int,
     response_headers: httpx.Headers,
@@ -117,7 +117,7 @@ async def call_hosted(
 
 
 async def call_hosted_several(
-    client: httpx.AsyncClient, run: Run, items: Sequence[bytes]
+    client: httpx.AsyncClient, run: CapabilityRun, items: Sequence[bytes]
 ) -> list[bytes | RunFailed]:
     """`call_hosted` for a prefix of `items`, as many as the program runs in one call.
 

@@ -15,7 +15,7 @@ from typing import Any, Self, cast
 import trio
 
 from econode.agents import worker
-from econode.agents.worker_failures import REPORT_BYTES_MAX, Ended, parse_exit_report
+from econode.agents.worker_failures import REPORT_BYTES_MAX, ChildExit, parse_exit_report
 from econode.formats.pack_format import encode_items
 from identity.errors import EconodeError
 from node.machine.gpus import make_gpu_environment
@@ -41,7 +41,7 @@ def _ignore(_: bytes) -> None:
 class WorkerEnded(EconodeError):
     """The worker ended, or left the protocol, in the middle of a call."""
 
-    def __init__(self, ended: Ended) -> None:
+    def __init__(self, ended: ChildExit) -> None:
         super().__init__(ended.describe())
         self.ended = ended
 
@@ -155,7 +155,7 @@ class WorkerProcess:
             end += worker.REPLY.size + size
             replies.append((kind, payload[end - size : end]))
         if end != len(payload) or not 1 <= len(replies) <= len(items):
-            raise WorkerEnded(Ended(None))
+            raise WorkerEnded(ChildExit(None))
         return replies
 
     async def _follow_stderr(self, listen: Listen) -> None:
@@ -186,12 +186,12 @@ class WorkerProcess:
             raise WorkerEnded(await self._read_exit_report()) from None
         status, size = worker.REPLY.unpack(await self._read_exactly(worker.REPLY.size))
         if size > max(output_bytes_max, worker.DETAIL_BYTES_MAX):
-            raise WorkerEnded(Ended(None))
+            raise WorkerEnded(ChildExit(None))
         return status, await self._read_exactly(size)
 
     async def command(
         self, data: bytes, output_bytes_max: int, listen: Listen = _ignore
-    ) -> tuple[bytes, str, Ended]:
+    ) -> tuple[bytes, str, ChildExit]:
         """Feed `data` to the command: its output, the end of its stderr, and how it ended.
 
         Raises OutputFlood once more than `output_bytes_max` bytes came; then close the worker.
@@ -251,12 +251,12 @@ class WorkerProcess:
         del self._unread[:size]
         return data
 
-    async def _read_exit_report(self) -> Ended:
+    async def _read_exit_report(self) -> ChildExit:
         """The supervisor's report, once its child has ended."""
         try:
             return parse_exit_report(await self._control.receive_some(REPORT_BYTES_MAX))
         except trio.BrokenResourceError:
-            return Ended(None)
+            return ChildExit(None)
 
     async def close(self) -> None:
         """Kill everything of this worker and remove its folder. Shielded, at most some seconds."""

@@ -7,7 +7,7 @@ from fastapi import Header, Query, Response
 from identity.schema import U63_MAX
 from node.api.bodies import answer
 from node.api.checks import CommitteeName, Position, invalid
-from node.api.feeds import TOPICS, Start, Topic, feed_topics, parse_event_id
+from node.api.feeds import TOPICS, StreamStart, Topic, feed_topics, parse_event_id
 from node.api.handlers.base import Handlers, handles
 from node.ledger.light.following import refuse_light
 from node.routes import core as routes
@@ -71,13 +71,13 @@ class LogHandlers(Handlers):
         committee_service = self._node.at(committee)
         if "views" in topic and self._node.is_light:
             raise refuse_light("the topic `views`")
-        start = None if position is None else Start(position)
+        start = None if position is None else StreamStart(position)
         if last_event_id is not None:
             start = parse_event_id(last_event_id)
             if start is None:
                 raise invalid("Last-Event-ID", "the id of an event")
         if start is None:
-            start = Start((await committee_service.status()).position + 1)
+            start = StreamStart((await committee_service.status()).position + 1)
         return self._open_stream(
             feed_topics(self._node, committee_service, frozenset(topic), start)
         )

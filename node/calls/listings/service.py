@@ -10,7 +10,7 @@ from identity.errors import InvalidBytes
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.services.direct_sellers import is_committee_unavailable, may_sell_directly
-from node.tasks.capability_names import Chosen, choose_capability
+from node.tasks.capability_names import ChosenCapability, choose_capability
 from protocols.calls.listing import LISTING, SellerListing, decode_seller_listing
 from protocols.ledger.eligibility import list_eligible
 
@@ -29,7 +29,7 @@ class Listings:
         self._listed: OffersBySeller = {}
         self._listed_at = float("-inf")
 
-    def resolve_capability(self, name: str) -> Chosen:
+    def resolve_capability(self, name: str) -> ChosenCapability:
         """Resolve the name of a capability. Raises Problem if nobody offers it."""
         state = self._node.main.chain.state
         return choose_capability(state, name, None, self._node.key.public, self.list_offers())

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from crdt.items import VALUE_BYTES_MAX, Data
 from identity import schema
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from protocols.calls.listing import LISTING, SellerListing
@@ -22,7 +22,7 @@ class ListingWriter:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._warning = ""
 
     async def run(self) -> None:

@@ -5,7 +5,7 @@ from math import inf
 
 import trio
 
-from crdt.direct_reputation import SUMMARY_ADDRESS, Verdict, WorkSummary, WorkTally
+from crdt.direct_reputation import SUMMARY_ADDRESS, DirectVerdict, WorkSummary, WorkTally
 from identity import schema
 from node.agents.ranking.book import CallRatingListener
 from node.calls.roles import Rater
@@ -34,7 +34,7 @@ class Ratings(Rater, CallRatingListener):
         self._prompt_times = deque([-inf] * PROMPT_SUMMARIES, maxlen=PROMPT_SUMMARIES)
         self._warning = ""
 
-    def read_verdict(self, seller: bytes) -> Verdict:
+    def read_verdict(self, seller: bytes) -> DirectVerdict:
         return self._scores.read_verdict(seller)
 
     def note_wrong(self, seller: bytes) -> None:

@@ -61,10 +61,10 @@ def serve_a2a(
     import asyncio
 
     import econode
-    from econode.gateways.a2a_forms import Order
+    from econode.gateways.a2a_forms import A2aOrder
     from econode.gateways.a2a_server import make_app, serve
 
-    default_order = None if capability is None else Order(capability=capability, budget=budget)
+    default_order = None if capability is None else A2aOrder(capability=capability, budget=budget)
     app = make_app(
         lambda token: econode.connect(node_home.path, token=token),
         get_version(),

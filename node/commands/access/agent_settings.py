@@ -21,7 +21,7 @@ class ModelEndpoint:
 
 
 @dataclass(frozen=True, slots=True)
-class Agent:
+class ModelClient:
     """A client of models: how its settings are written, and where they go."""
 
     render: Callable[[ModelEndpoint], str]
@@ -90,11 +90,13 @@ def _render_open_webui(access: ModelEndpoint) -> str:
     return "\n".join(lines)
 
 
-AGENTS: Mapping[AgentName, Agent] = {
-    "codex": Agent(_render_codex, "put this into ~/.codex/config.toml, before its first table"),
-    "claude-code": Agent(_render_claude_code, "run this in the shell that starts claude"),
-    "opencode": Agent(_render_opencode, "put this into ~/.config/opencode/opencode.json"),
-    "open-webui": Agent(
+AGENTS: Mapping[AgentName, ModelClient] = {
+    "codex": ModelClient(
+        _render_codex, "put this into ~/.codex/config.toml, before its first table"
+    ),
+    "claude-code": ModelClient(_render_claude_code, "run this in the shell that starts claude"),
+    "opencode": ModelClient(_render_opencode, "put this into ~/.config/opencode/opencode.json"),
+    "open-webui": ModelClient(
         _render_open_webui,
         "set these for Open WebUI's first start; later, enter them in its settings, Connections",
         needs_model=False,

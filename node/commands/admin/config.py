@@ -20,7 +20,7 @@ from node.commands.common import (
 from node.text.shell import quote, render_command
 
 if TYPE_CHECKING:
-    from node.home.config_file import Setting
+    from node.home.config_file import ConfigSetting
 
 app = make_app("Check and show the configuration.")
 SetOption = Annotated[
@@ -151,7 +151,7 @@ def show_config(
         hint("descriptions and defaults: econode config show SECTION", json)
 
 
-def _load(home: Any, settings: list[str] | None) -> list[Setting]:
+def _load(home: Any, settings: list[str] | None) -> list[ConfigSetting]:
     from node.home.config_file import load_settings
 
     home.check_initialised()
@@ -162,7 +162,7 @@ def _is_named(name: str, wanted: list[str]) -> bool:
     return any(name == item or name.startswith((f"{item}.", f"{item}[")) for item in wanted)
 
 
-def _unknown_key_problem(names: list[str], effective: list[Setting]) -> Exception:
+def _unknown_key_problem(names: list[str], effective: list[ConfigSetting]) -> Exception:
     import difflib
 
     from node.problem import Problem
@@ -178,7 +178,7 @@ def _unknown_key_problem(names: list[str], effective: list[Setting]) -> Exceptio
     )
 
 
-def _redact(effective: list[Setting]) -> list[Setting]:
+def _redact(effective: list[ConfigSetting]) -> list[ConfigSetting]:
     """Remove secrets, such as passwords in URLs, from the settings: users share this output."""
     import msgspec
 
@@ -192,7 +192,7 @@ def _redact(effective: list[Setting]) -> list[Setting]:
     return [msgspec.structs.replace(item, value=clean(item.value)) for item in effective]
 
 
-def _describe(item: Setting) -> dict[str, Any]:
+def _describe(item: ConfigSetting) -> dict[str, Any]:
     return {
         "name": item.name,
         "value": item.value,
@@ -202,12 +202,12 @@ def _describe(item: Setting) -> dict[str, Any]:
     }
 
 
-def _render(chosen: list[Setting]) -> list[str]:
+def _render(chosen: list[ConfigSetting]) -> list[str]:
     rows = [(item.name, _to_text(item.value), item.origin) for item in chosen]
     return render_table(("key", "value", "from"), rows)
 
 
-def _render_with_descriptions(chosen: list[Setting]) -> list[str]:
+def _render_with_descriptions(chosen: list[ConfigSetting]) -> list[str]:
     lines: list[str] = []
     width = min(get_columns(), _DESCRIPTION_COLUMNS_MAX) - 4
     for item in chosen:

@@ -147,11 +147,11 @@ def avoid_busy_port(home: Home) -> list[str]:
     """
     import socket
 
-    from node.home.config import Network
+    from node.home.config import NetworkConfig
 
     if home.config_path.exists() or os.environ.get("ECONODE_NETWORK_LISTEN"):
         return []
-    stem, _, default = Network().listen[0].rpartition("/")
+    stem, _, default = NetworkConfig().listen[0].rpartition("/")
     for port in range(int(default), int(default) + _PORTS_TRIED):
         with contextlib.suppress(OSError), socket.create_server(("", port)):
             return [] if port == int(default) else [f"{stem}/{port}"]

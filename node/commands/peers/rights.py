@@ -12,7 +12,7 @@ from identity.keys import parse_peer_id
 from node.commands.common import hint, open_home, render_table, show
 from node.commands.peers.partners import check_other, store_sharing
 from node.home.config_file import load_config
-from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
+from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, SharingConfig
 from node.membership.machines.file import read_machines
 from node.membership.machines.rights import apply_roster, list_other_machines
 from node.problem import Problem
@@ -32,13 +32,13 @@ _EFFECTS = {
 }
 
 
-def _load_sharing(home: Path | None) -> Sharing:
+def _load_sharing(home: Path | None) -> SharingConfig:
     node_home = open_home(home)
     node_home.check_initialised()
     return load_config(node_home.config_path, environment={}).sharing
 
 
-def _list_rights(sharing: Sharing) -> Iterator[tuple[str, str, str]]:
+def _list_rights(sharing: SharingConfig) -> Iterator[tuple[str, str, str]]:
     """Yield each granted right as (PeerId, name of the right, its effect)."""
     for key, effect in _EFFECTS.items():
         for peer in getattr(sharing, key):

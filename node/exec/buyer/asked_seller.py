@@ -12,7 +12,7 @@ from identity.keys import parse_peer_id
 from node.calls.market import replace_unprintable
 from node.exec.buyer.purchases import CommandPurchases
 from node.problem import Problem
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 
 _RETRY_SECONDS = 0.25
 _OUTAGE_SECONDS = 30.0
@@ -25,7 +25,7 @@ class AskedSeller:
     """
 
     def __init__(
-        self, purchases: CommandPurchases, job: Job, peer: str, *, for_client: bool = False
+        self, purchases: CommandPurchases, job: TrackedJob, peer: str, *, for_client: bool = False
     ) -> None:
         self._send = purchases.forward_request if for_client else purchases.ask_seller
         self._job = job

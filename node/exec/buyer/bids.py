@@ -8,7 +8,7 @@ import trio
 from msgspec.structs import replace
 
 from crdt.reputation import PPM
-from econode.exec.formats.messages import WARE
+from econode.exec.formats.messages import PRODUCT
 from econode.exec.formats.revisions import TOO_OLD
 from econode.runtime.function_call import CAPABILITY
 from econode.schemas.commands import CommandBid, CommandBids
@@ -16,9 +16,9 @@ from econode.text.peer_names import format_peer_name
 from identity.keys import compute_peer_id, parse_peer_id
 from node.calls.buyer import Buyer
 from node.calls.listings.service import Listings
-from node.calls.market import ABOVE_POSTED, UNREACHED, Market
+from node.calls.market import ABOVE_POSTED, UNREACHED, CallMarket
 from node.calls.prepayments import require_tabs
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.exec.buyer.experience import Experience
 from node.functions.sellers import QUOTED_SELLERS_MAX, RATE_FACTOR
 from node.home import known_names
@@ -34,7 +34,7 @@ from node.services.readers import Readers
 from protocols.bounded import put_newest
 from protocols.calls.messages import Ask
 from protocols.calls.rates import MICRO
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.exec.bidding import find_wait_s
 
 _TOO_OLD = f"it {TOO_OLD}; its owner can upgrade"
@@ -49,7 +49,7 @@ _AVOIDED_WAIT_SECONDS = 365 * 86_400
 REMEMBERED_MAX = 64
 
 
-class Wish(NamedTuple):
+class BidRequest(NamedTuple):
     """The command for which bids are asked."""
 
     cores: int = 1
@@ -62,14 +62,14 @@ class Bids:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._buyer = node.services[Buyer]
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._prices = node.services[AgreedPrices]
         self._only_seller: bytes | None = None
         self._latest: dict[str, CommandBids] = {}
         """By the name of a job: the bids that were collected last for it."""
 
-    def get_market(self) -> Market:
-        market = self._buyer.get_market(WARE, "commands", self._list_sellers)
+    def get_market(self) -> CallMarket:
+        market = self._buyer.get_market(PRODUCT, "commands", self._list_sellers)
         market.asked_max = QUOTED_SELLERS_MAX
         return market
 
@@ -108,21 +108,21 @@ class Bids:
         """The latest bids for a job with this name. Those for jobs that move have no name."""
         return self._latest.get(name)
 
-    def _remember(self, wish: Wish | None, bids: CommandBids) -> CommandBids:
+    def _remember(self, wish: BidRequest | None, bids: CommandBids) -> CommandBids:
         put_newest(self._latest, wish.name if wish else "", bids, REMEMBERED_MAX)
         return bids
 
     async def collect(
-        self, only_seller: bytes | None = None, wish: Wish | None = None
+        self, only_seller: bytes | None = None, wish: BidRequest | None = None
     ) -> CommandBids:
         """Get the bids of all sellers, or only of the one given. Raises Problem."""
         require_tabs(self._node.main, "commands can be paid")
-        await self._buyer.refresh_market(is_known=WARE in self._buyer.markets)
+        await self._buyer.refresh_market(is_known=PRODUCT in self._buyer.markets)
         self._only_seller = only_seller
         connected = set(filter(self._wire.can_reach, self._list_sellers()))
         deadline = trio.current_time() + _RECONNECT_SECONDS
         while True:
-            result = await self._ask_once(only_seller, wish or Wish())
+            result = await self._ask_once(only_seller, wish or BidRequest())
             # After a network change or a suspend, only a request reveals a dead connection.
             has_lost_connection = any(
                 bid.obstacle == UNREACHED and parse_peer_id(bid.peer) in connected
@@ -133,9 +133,9 @@ class Bids:
                 return self._remember(wish, result)
             await trio.sleep(_RETRY_SECONDS)
 
-    async def collect_named(self, on: str, wish: Wish) -> CommandBids:
+    async def collect_named(self, on: str, wish: BidRequest) -> CommandBids:
         """Get the bids of the sellers that `on` names, with commas between. Raises Problem."""
-        await self._buyer.refresh_market(is_known=WARE in self._buyer.markets)
+        await self._buyer.refresh_market(is_known=PRODUCT in self._buyer.markets)
         named = {}
         problems = []
         for name in on.split(","):
@@ -181,12 +181,12 @@ class Bids:
         remedy = f"name one of these: {listed or 'none'}"
         raise Problem("no-seller", detail, remedy=remedy, status=409)
 
-    async def _ask_once(self, only_seller: bytes | None, wish: Wish) -> CommandBids:
+    async def _ask_once(self, only_seller: bytes | None, wish: BidRequest) -> CommandBids:
         market = self.get_market()
         if market.is_asking:  # an earlier round still waits for absent sellers
             for seller in filter(self._wire.can_reach, market.invited):
                 market.waiting.add(seller)
-                self._wire.send(seller, Ask(WARE))
+                self._wire.send(seller, Ask(PRODUCT))
         self._buyer.finder.request_quotes(market)
         began = trio.current_time()
         while market.is_asking and self._should_keep_waiting(
@@ -200,19 +200,19 @@ class Bids:
         experience = self._node.services[Experience]
         speeds = experience.learn_speeds()
         demand = experience.estimate_demand(wish.name, wish.folder, speeds)
-        records = (market.records.get(seller) or SellerRecord(seller) for seller in asked)
+        records = (market.records.get(seller) or CallExperience(seller) for seller in asked)
         bids = (self._make_bid(record, names, speeds, wish) for record in records)
         return CommandBids(tuple(bids), demand.core_s, demand.cores)
 
     def _should_keep_waiting(
-        self, market: Market, only_seller: bytes | None, waited_s: float
+        self, market: CallMarket, only_seller: bytes | None, waited_s: float
     ) -> bool:
         if only_seller is not None:
             return only_seller in market.waiting
         expects_reply = waited_s < _REPLY_SECONDS and any(map(self._wire.can_reach, market.waiting))
         return bool(market.waiting) and (market.is_deciding or expects_reply)
 
-    def find_obstacle(self, record: SellerRecord) -> str:
+    def find_obstacle(self, record: CallExperience) -> str:
         """The reason why no command can be bought from this seller; empty if there is none."""
         quote = record.quote
         rates = record.rates
@@ -240,7 +240,11 @@ class Bids:
         return (RATE_FACTOR * median_price + 999) // 1_000  # per millisecond, rounded up
 
     def _make_bid(
-        self, record: SellerRecord, names: dict[str, str], speeds: dict[str, float], wish: Wish
+        self,
+        record: CallExperience,
+        names: dict[str, str],
+        speeds: dict[str, float],
+        wish: BidRequest,
     ) -> CommandBid:
         peer = compute_peer_id(record.seller)
         obstacle = self.find_obstacle(record)

@@ -23,20 +23,20 @@ import trio
 
 from econode.exec import transfer
 from econode.exec.folders.travelling import TravelFacts, TravelJudge
-from econode.exec.formats.manifest import Entry, Kind
-from econode.exec.formats.messages import WARE
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
+from econode.exec.formats.messages import PRODUCT
 from econode.exec.formats.queue_messages import Follow, Following
 from econode.exec.inputs.inherited import find_table, list_commands
 from econode.schemas.starts import ChainPlan, InputSource
 from econode.schemas.sweeps import SweepInput
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.calls.buyer import Buyer
 from node.calls.exchanges import BoughtRun
 from node.calls.market import replace_unprintable
 from node.exec.buyer.asked_seller import AskedSeller
-from node.exec.buyer.collector import Collector
+from node.exec.buyer.collector import ResultCollector
 from node.exec.buyer.depot import Depot
 from node.exec.buyer.purchases import CommandPurchases
 from node.exec.buyer.sweeps import Sweeps
@@ -47,7 +47,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.exec.chains import merge
 
 _REMIND_SECONDS = 3_600.0
@@ -59,7 +59,7 @@ _TELL_SECONDS = 10.0
 _OVERDUE_SECONDS = 60.0
 
 
-class Stage(StrEnum):
+class FollowerStage(StrEnum):
     WAITING = "waiting"
     PAUSED = "paused"
     """Its files cannot be merged, or may not travel. Only a new plan ends this."""
@@ -67,7 +67,7 @@ class Stage(StrEnum):
     """It has its `inherited` changes, which some of its sellers may still lack."""
 
 
-class Chain(msgspec.Struct, eq=False):
+class ChainFollower(msgspec.Struct, eq=False):
     """One follower. The fields up to `edited` are those of its last `ChainPlan`."""
 
     job: bytes
@@ -76,7 +76,7 @@ class Chain(msgspec.Struct, eq=False):
     base: bytes | None
     edited: dict[bytes, bytes]
     is_local: bool
-    stage: Stage
+    stage: FollowerStage
     reason: str
     inherited: bytes = b""
     begun: set[bytes] = set()
@@ -92,8 +92,8 @@ class Chains:
         self._sweeps = node.services[Sweeps]
         self._store = node.services[RunStore]
         self._depot = node.services[Depot]
-        self._collector = node.services[Collector]
-        self._chains: dict[bytes, Chain] = {}
+        self._collector = node.services[ResultCollector]
+        self._chains: dict[bytes, ChainFollower] = {}
         self._due_at: dict[object, float] = {}
         """When to try next: by chain for its merge, and by chain and sale for its seller."""
         self._overdue_at: dict[object, float] = {}
@@ -103,7 +103,7 @@ class Chains:
         self._depot.claims.append(lambda: [chain.inherited for chain in self._chains.values()])
 
     async def load(self) -> None:
-        for _, job, chain in await self._store.read_all("chain", Chain):
+        for _, job, chain in await self._store.read_all("chain", ChainFollower):
             self._chains[job] = chain
             self._describe(chain)
 
@@ -116,7 +116,7 @@ class Chains:
 
     # --- the plan ---------------------------------------------------------------------------------
 
-    async def accept(self, job: Job, plan: ChainPlan) -> bool:
+    async def accept(self, job: TrackedJob, plan: ChainPlan) -> bool:
         """Store a plan. Returns whether the job can start without this node. Raises Problem."""
         id_ = job.record.id
         predecessors = [self._get_predecessor(job, prefix) for prefix in plan.predecessors]
@@ -134,14 +134,14 @@ class Chains:
         # A seller knows neither which jobs are unordered, nor how to read inputs.
         is_local &= not plan.unordered and (plan.source is None or plan.expects_same_inputs)
         is_local &= not any(map(self._collector.may_be_only_here, predecessors))
-        chain = self._chains[id_] = Chain(
+        chain = self._chains[id_] = ChainFollower(
             id_,
             former.number + 1 if former else 1,
             [each.record.id for each in predecessors],
             plan.base if plan.base is not None or former is None else former.base,
             dict(plan.edited),
             is_local and not any(each.is_moving for each in predecessors),
-            Stage.PAUSED if plan.obstacle else Stage.WAITING,
+            FollowerStage.PAUSED if plan.obstacle else FollowerStage.WAITING,
             plan.obstacle,
             unordered=list(plan.unordered),
             source=plan.source if self._sweeps.find(id_) else None,
@@ -152,14 +152,14 @@ class Chains:
         await self._save(chain)
         await self._jobs.flush()
         self._describe(chain)
-        if chain.is_local and chain.stage is Stage.WAITING:
+        if chain.is_local and chain.stage is FollowerStage.WAITING:
             with trio.move_on_after(_TELL_SECONDS):
                 are_told = [await self._tell(chain, job, run) for run in self._list_sales(id_)]
                 earlier = (self._chains.get(each) for each in chain.predecessors)
                 return all(are_told) and all(each is None or each.is_local for each in earlier)
         return False
 
-    def _get_predecessor(self, follower: Job, prefix: str) -> Job:
+    def _get_predecessor(self, follower: TrackedJob, prefix: str) -> TrackedJob:
         job = self._jobs.get_own(prefix)
         if job.record.grant != follower.record.grant:
             detail = f"job {prefix[:12]} was begun with another token"
@@ -168,11 +168,13 @@ class Chains:
             raise Problem("invalid-request", f"expected another detached job, got {prefix[:12]}")
         return job
 
-    def _may_have_begun(self, chain: Chain) -> bool:
-        is_sellers_turn = chain.is_local and chain.stage is Stage.WAITING
-        return chain.stage is Stage.RELEASED or (is_sellers_turn and not self._find_blocker(chain))
+    def _may_have_begun(self, chain: ChainFollower) -> bool:
+        is_sellers_turn = chain.is_local and chain.stage is FollowerStage.WAITING
+        return chain.stage is FollowerStage.RELEASED or (
+            is_sellers_turn and not self._find_blocker(chain)
+        )
 
-    async def _save(self, chain: Chain) -> None:
+    async def _save(self, chain: ChainFollower) -> None:
         self._store.put(("chain", b"", chain.job), chain)
         try:
             await self._store.flush()
@@ -185,16 +187,16 @@ class Chains:
     # --- what the jobs' records say ---------------------------------------------------------------
 
     def _list_sales(self, job: bytes) -> list[BoughtRun]:
-        runs = self._node.services[Buyer].deals.runs.records.values()
-        own = (run for run in runs if run.job == job and run.capability == WARE)
+        runs = self._node.services[Buyer].suppliers.runs.records.values()
+        own = (run for run in runs if run.job == job and run.capability == PRODUCT)
         return [run for run in own if not (run.has_ended or run.is_cancelled)]
 
-    def _list_sellers(self, job: Job) -> list[str]:
+    def _list_sellers(self, job: TrackedJob) -> list[str]:
         if sweep := self._sweeps.find(job.record.id):
             return [compute_peer_id(array.seller) for array in sweep.arrays]
         return [job.record.command.seller if job.record.command else ""]
 
-    def _list_runs(self, job: Job) -> dict[str, list[bytes]] | None:
+    def _list_runs(self, job: TrackedJob) -> dict[str, list[bytes]] | None:
         """The runs of a job that has succeeded, by seller; None while some are unknown."""
         if command := job.record.command:
             return {command.seller: [bytes.fromhex(command.run)]}
@@ -205,7 +207,7 @@ class Chains:
             runs[compute_peer_id(array.seller)] += map(sweep.compute_run_id, array.inputs)
         return runs
 
-    def _find_blocker(self, chain: Chain) -> tuple[bool, str] | None:
+    def _find_blocker(self, chain: ChainFollower) -> tuple[bool, str] | None:
         """Whether the first unfinished predecessor has failed, and its state in words."""
         for id_ in chain.predecessors:
             short_id = id_.hex()[:12]
@@ -223,16 +225,16 @@ class Chains:
             return True, f"job {short_id} {ending}{cause}; {remedy}"
         return None
 
-    def _describe(self, chain: Chain) -> None:
+    def _describe(self, chain: ChainFollower) -> None:
         if (job := self._jobs.find(chain.job)) is None:
             return
         troubles = [self._troubles.get((chain, run.id)) for run in self._list_sales(chain.job)]
         trouble = "; ".join(filter(None, [self._troubles.get(chain), *troubles]))
-        if chain.stage is Stage.RELEASED:
+        if chain.stage is FollowerStage.RELEASED:
             job.chain_state = None
             job.chain_reason = trouble
             return
-        is_paused = chain.stage is Stage.PAUSED
+        is_paused = chain.stage is FollowerStage.PAUSED
         has_failed, reason = self._find_blocker(chain) or (False, "")
         if is_paused and not has_failed:  # else no fetch would end the pause
             reason = chain.reason
@@ -255,18 +257,18 @@ class Chains:
                     ]:
                         del table[key]
 
-    def _advance(self, nursery: trio.Nursery, chain: Chain) -> None:
+    def _advance(self, nursery: trio.Nursery, chain: ChainFollower) -> None:
         job = self._jobs.find(chain.job)
         sales = [run for run in self._list_sales(chain.job) if run.id not in chain.begun]
         if job is None or not sales:
             self._forget(chain, job)
             return
-        is_ready = chain.stage is Stage.WAITING and not self._find_blocker(chain)
+        is_ready = chain.stage is FollowerStage.WAITING and not self._find_blocker(chain)
         if is_ready and not chain.is_local and self._take_turn(chain):
             nursery.start_soon(self._release, chain, job)
         for run in sales:
             key = chain, run.id
-            has_news = chain.stage is Stage.RELEASED or (is_ready and chain.is_local)
+            has_news = chain.stage is FollowerStage.RELEASED or (is_ready and chain.is_local)
             if has_news and self._due_at.get(key, inf) < inf:  # do not wait for the next reminder
                 self._due_at[key] = min(self._due_at[key], trio.current_time() + _RETRY_SECONDS)
                 if key not in self._troubles:
@@ -282,7 +284,7 @@ class Chains:
         self._due_at[key] = inf
         return True
 
-    def _forget(self, chain: Chain, job: Job | None) -> None:
+    def _forget(self, chain: ChainFollower, job: TrackedJob | None) -> None:
         del self._chains[chain.job]
         self._store.put(("chain", b"", chain.job), None)
         self._store.put(("facts", b"", chain.job), None)
@@ -291,7 +293,7 @@ class Chains:
             job.chain_state = None
             job.chain_reason = ""
 
-    async def _tell(self, chain: Chain, job: Job, sale: BoughtRun) -> bool:
+    async def _tell(self, chain: ChainFollower, job: TrackedJob, sale: BoughtRun) -> bool:
         """Send a seller what the follower waits for, or its files. Returns whether it has heard."""
         key = chain, sale.id
         seller = AskedSeller(
@@ -300,14 +302,14 @@ class Chains:
         request = Follow(sale.id, chain.number, chain.base)
         pause_s = _RETRY_SECONDS
         try:
-            if chain.stage is Stage.RELEASED:
+            if chain.stage is FollowerStage.RELEASED:
                 await self._save(chain)
                 if self._sweeps.is_replacing_inputs(chain.job, sale.id):
                     pause_s = _REPLACING_SECONDS
                     return False
                 request = msgspec.structs.replace(request, inherited=chain.inherited)
                 await trio.to_thread.run_sync(self._upload, seller, chain, limiter=self._threads)
-            elif chain.is_local and chain.stage is Stage.WAITING:
+            elif chain.is_local and chain.stage is FollowerStage.WAITING:
                 after = tuple((id_, self._count_runs(id_)) for id_ in chain.predecessors)
                 request = msgspec.structs.replace(request, after=after, edited=_guard(chain))
             response = await seller.request(request, Following)
@@ -332,7 +334,7 @@ class Chains:
             self._store.put(("chain", b"", chain.job), chain)
         return True
 
-    def _is_overdue(self, chain: Chain) -> bool:
+    def _is_overdue(self, chain: ChainFollower) -> bool:
         """Whether a seller could have started a follower for some time now."""
         if self._find_blocker(chain):
             return False
@@ -342,19 +344,19 @@ class Chains:
     def _count_runs(self, job: bytes) -> int:
         return sweep.count if (sweep := self._sweeps.find(job)) else 1
 
-    def _upload(self, seller: AskedSeller, chain: Chain) -> None:
+    def _upload(self, seller: AskedSeller, chain: ChainFollower) -> None:
         changes = self._depot.store.read_manifest(chain.inherited)
         transfer.upload(seller, changes, lambda _: self._depot, None)
 
-    def _pause(self, chain: Chain, cause: str) -> None:
-        chain.stage = Stage.PAUSED
+    def _pause(self, chain: ChainFollower, cause: str) -> None:
+        chain.stage = FollowerStage.PAUSED
         # A job's fetch brings the jobs before it, too.
         last = (chain.job if chain.unordered else chain.predecessors[-1]).hex()[:12]
         chain.reason = f"{cause}; it goes on after `econode job fetch {last}`"
         chain.reason = replace_unprintable(chain.reason)
         self._store.put(("chain", b"", chain.job), chain)
 
-    async def _release(self, chain: Chain, job: Job) -> None:
+    async def _release(self, chain: ChainFollower, job: TrackedJob) -> None:
         """Collect and merge the predecessors' changes, and decide whether they may travel."""
         pause_s = _RETRY_SECONDS
         try:
@@ -392,9 +394,9 @@ class Chains:
             self._pause(chain, cause)
         elif chain.source is None or await self._take_inputs(chain, job, inherited):
             chain.inherited = inherited
-            chain.stage = Stage.RELEASED
+            chain.stage = FollowerStage.RELEASED
 
-    async def _take_inputs(self, chain: Chain, job: Job, inherited: bytes) -> bool:
+    async def _take_inputs(self, chain: ChainFollower, job: TrackedJob, inherited: bytes) -> bool:
         """Give a sweep the inputs that its files now have. False if that has to be repeated."""
         self._due_at[chain] = inf
         try:
@@ -418,7 +420,7 @@ class Chains:
             self._due_at[chain] = trio.current_time() + _RETRY_SECONDS
         return False
 
-    def _read_commands(self, chain: Chain, inherited: bytes) -> list[SweepInput]:
+    def _read_commands(self, chain: ChainFollower, inherited: bytes) -> list[SweepInput]:
         """Blocks."""
         assert chain.source is not None
         changes = {entry.path: entry for entry in self._depot.store.read_manifest(inherited)}
@@ -427,12 +429,16 @@ class Chains:
         )
 
     def _merge(
-        self, chain: Chain, sources: list[list[tuple[str, bytes]]], facts: bytes, targets: set[str]
+        self,
+        chain: ChainFollower,
+        sources: list[list[tuple[str, bytes]]],
+        facts: bytes,
+        targets: set[str],
     ) -> tuple[bytes, str]:
         """The recipe of the merged changes, or else why there is none. Blocks."""
         makers: dict[bytes, str] = {}
 
-        def read_changes(runs: list[tuple[str, bytes]]) -> Iterator[Entry]:
+        def read_changes(runs: list[tuple[str, bytes]]) -> Iterator[ManifestEntry]:
             for seller, recipe in runs:
                 for entry in self._depot.store.read_manifest(recipe):
                     makers[entry.path] = seller
@@ -444,7 +450,7 @@ class Chains:
         if conflicts:
             return b"", _describe_conflict(conflicts[0].decode(errors="replace"))
         judge = TravelJudge(msgspec.msgpack.decode(facts, type=TravelFacts))
-        trusted = self._node.services[Offers].sharing.trusted
+        trusted = self._node.services[SoldCapabilities].sharing.trusted
         for path, entry in sorted(changes.items()):
             maker = makers[path]
             if targets != {maker} and not self._may_travel(judge, entry, maker, maker in trusted):
@@ -455,8 +461,10 @@ class Chains:
         self._depot.store.sync()
         return recipe, ""
 
-    def _may_travel(self, judge: TravelJudge, entry: Entry, maker: str, is_trusted: bool) -> bool:
-        if entry.kind is not Kind.FILE:
+    def _may_travel(
+        self, judge: TravelJudge, entry: ManifestEntry, maker: str, is_trusted: bool
+    ) -> bool:
+        if entry.kind is not EntryKind.FILE:
             return judge.may_travel(entry, None, maker, is_trusted)
         with NamedTemporaryFile(dir=self._store.folder) as file:
             file.writelines(read_chunks(self._depot.read, [entry]))
@@ -464,7 +472,7 @@ class Chains:
             return judge.may_travel(entry, Path(file.name), maker, is_trusted)
 
 
-def _guard(chain: Chain) -> dict[bytes, bytes]:
+def _guard(chain: ChainFollower) -> dict[bytes, bytes]:
     """The edits, and a version of the file of inputs with which any change to it conflicts."""
     return chain.edited | ({find_table(chain.source): b""} if chain.source else {})
 

@@ -18,7 +18,13 @@ from msgspec.structs import replace
 from econode.exec import transfer
 from econode.exec.folders.chunking import batch_keys, cut_bytes
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, make_key, split_keys
+from econode.exec.formats.manifest import (
+    EntryKind,
+    ManifestEntry,
+    count_bytes,
+    make_key,
+    split_keys,
+)
 from econode.exec.formats.messages import Collect, Collected, Poll, Progress
 from econode.text.peer_names import format_peer_name
 from identity.keys import compute_peer_id
@@ -34,7 +40,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 
 logger = logging.getLogger("econode.runs")
 
@@ -63,7 +69,7 @@ class _Failure(NamedTuple):
     shown_from_ms: int
 
 
-class Collector:
+class ResultCollector:
     """`awaited` are functions that list the jobs whose results must stay even once fetched."""
 
     def __init__(self, node: NodeContext) -> None:
@@ -99,7 +105,7 @@ class Collector:
 
     # --- what is kept -----------------------------------------------------------------------------
 
-    def _list_unfetched(self) -> Iterator[Job]:
+    def _list_unfetched(self) -> Iterator[TrackedJob]:
         for sweep in self._sweeps.list_unfetched():
             if job := self._jobs.find(sweep.job):
                 yield job
@@ -110,7 +116,7 @@ class Collector:
                 if has_run or record.command.exit_code is not None:
                     yield job
 
-    def _holds_unread(self, job: Job) -> bool:
+    def _holds_unread(self, job: TrackedJob) -> bool:
         """Whether the depot has results that would be out of reach without the job's record."""
         record = job.record
         if record.is_fetched or _is_given_up(job):
@@ -141,7 +147,7 @@ class Collector:
             if is_single or (sweep and sweep.folder == path):
                 await self._depot.release(job.record.id, self._list_ended(job).get(peer, ()))
 
-    def may_be_only_here(self, job: Job) -> bool:
+    def may_be_only_here(self, job: TrackedJob) -> bool:
         """Whether a job's results are collected, and so old that its seller may soon drop them."""
         is_old = read_clock_ms() > job.record.changed_ms + _SAFE_AT_SELLER_MS
         return is_old and job.record.id in self._depot.collected
@@ -166,7 +172,7 @@ class Collector:
 
     # --- collecting -------------------------------------------------------------------------------
 
-    def _list_ended(self, job: Job) -> dict[str, list[bytes]]:
+    def _list_ended(self, job: TrackedJob) -> dict[str, list[bytes]]:
         """The ended runs of a sweep or of a single command, by seller."""
         if command := job.record.command:
             return {command.seller: [bytes.fromhex(command.run)]}
@@ -179,7 +185,7 @@ class Collector:
                 by_seller[compute_peer_id(sweep.arrays[number].seller)] += runs
         return by_seller
 
-    def _begin_collecting(self, nursery: trio.Nursery, job: Job) -> None:
+    def _begin_collecting(self, nursery: trio.Nursery, job: TrackedJob) -> None:
         id_ = job.record.id
         sweep = self._sweeps.find(id_)
         if len(self._depot.collected.get(id_, ())) >= (len(sweep.endings) if sweep else 1):
@@ -191,7 +197,7 @@ class Collector:
                 self._next_try_at[id_, peer] = inf
                 nursery.start_soon(self._collect_part, job, peer, runs)
 
-    async def _collect_part(self, job: Job, peer: str, runs: list[bytes]) -> None:
+    async def _collect_part(self, job: TrackedJob, peer: str, runs: list[bytes]) -> None:
         key = job.record.id, peer
         pause_s = 0.0
         try:
@@ -214,7 +220,7 @@ class Collector:
             )
         self._next_try_at[key] = trio.current_time() + pause_s
 
-    def _note_sellers_failure(self, job: Job, peer: str, problem: Problem) -> float:
+    def _note_sellers_failure(self, job: TrackedJob, peer: str, problem: Problem) -> float:
         """Returns the seconds until the next try, which grow with the failure's age."""
         key = job.record.id, peer
         earlier = self._failures.get(key)
@@ -231,7 +237,7 @@ class Collector:
         return min(max(_RETRY_SECONDS, age_s / 100), _FULL_SECONDS)
 
     async def collect(
-        self, job: Job, peer: str, runs: Iterable[bytes], is_unhurried: bool = False
+        self, job: TrackedJob, peer: str, runs: Iterable[bytes], is_unhurried: bool = False
     ) -> None:
         """Store these ended runs, unless they are stored. Raises Problem or OSError.
 
@@ -277,7 +283,7 @@ class Collector:
     def _download(self, seller: AskedSeller, run: bytes, pause: Callable[[], None]) -> CollectedRun:
         """Everything from the seller is hostile: each size is checked before its download."""
         depot = self._depot
-        parts: list[Entry] = []
+        parts: list[ManifestEntry] = []
         offset = 0
         while True:
             pause()
@@ -287,7 +293,7 @@ class Collector:
             depot.require_room(len(progress.log))
             recipe, chunks = cut_bytes(progress.log)
             depot.store.put(chunks)
-            parts += [Entry(b"%05d" % len(parts), Kind.FILE, recipe)] if recipe else []
+            parts += [ManifestEntry(b"%05d" % len(parts), EntryKind.FILE, recipe)] if recipe else []
             offset += len(progress.log)
             if (outcome := progress.outcome) is not None:
                 break
@@ -319,22 +325,22 @@ class Collector:
             self._depot.store.put(dict(zip(batch, chunks, strict=True)))
 
 
-def _is_given_up(job: Job) -> bool:
+def _is_given_up(job: TrackedJob) -> bool:
     """Whether a job was cancelled before any command of it could end by itself."""
     record = job.record
     has_result = record.command.exit_code is not None if record.command else record.report.done
     return record.is_cancelled and not has_result
 
 
-def _is_long_read(job: Job) -> bool:
+def _is_long_read(job: TrackedJob) -> bool:
     return read_clock_ms() > job.record.changed_ms + _READ_KEPT_MS
 
 
-def _is_being_read(job: Job) -> bool:
+def _is_being_read(job: TrackedJob) -> bool:
     return bool(job.client_requests) or trio.current_time() < job.answered_s + _CLIENT_SECONDS
 
 
-async def _give_way(job: Job) -> None:
+async def _give_way(job: TrackedJob) -> None:
     """Leave the line to a client that fetches the same results. Raises Problem once it has them."""
     while _is_being_read(job) and not job.record.is_fetched:
         await await_beat(1.0)

@@ -18,7 +18,7 @@ import trio
 
 from econode.exec.folders.chunking import cut_bytes
 from econode.exec.formats import manifest, messages
-from econode.exec.formats.manifest import Entry, count_bytes, split_keys
+from econode.exec.formats.manifest import ManifestEntry, count_bytes, split_keys
 from econode.exec.formats.messages import (
     BATCH_BYTES,
     Chunks,
@@ -57,7 +57,7 @@ class CollectedRun(msgspec.Struct, frozen=True):
         return bool(self.outcome.changes or self.outcome.leftovers.files)
 
 
-class NoRoom(OSError):
+class DepotFull(OSError):
     def __init__(self) -> None:
         limits = f"{DEPOT_BYTES_MAX >> 30} GiB, and leaves {_RESERVE_BYTES >> 30} GiB of its disk"
         super().__init__(0, f"this node keeps at most {limits} free")
@@ -107,9 +107,9 @@ class Depot:
         self._path.parent.mkdir(mode=0o700, exist_ok=True)
         free_bytes = shutil.disk_usage(self._path.parent).free - _RESERVE_BYTES
         if size and size > min(free_bytes, DEPOT_BYTES_MAX - self.store.count_bytes()):
-            raise NoRoom
+            raise DepotFull
 
-    def put_manifest(self, entries: Collection[Entry]) -> bytes:
+    def put_manifest(self, entries: Collection[ManifestEntry]) -> bytes:
         """Store a manifest whose files are stored, and return its recipe. Blocks."""
         recipe, chunks = cut_bytes(manifest.encode_manifest(entries))
         self.store.put(chunks)

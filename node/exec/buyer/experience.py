@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import PurePosixPath
 
-from econode.exec.formats.messages import WARE, Outcome
+from econode.exec.formats.messages import PRODUCT, Outcome
 from econode.exec.formats.states import RunState
 from econode.exec.place import award
 from econode.schemas.jobs import JobCommand
@@ -12,8 +12,8 @@ from node.calls.buyer import Buyer
 from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
-from protocols.calls.routing import HISTORY_MS, SellerRecord
+from node.tasks.jobs.store import TrackedJob
+from protocols.calls.routing import HISTORY_MS, CallExperience
 from protocols.exec.bidding import find_wait_s
 
 _TIMED_JOBS_MAX = 500
@@ -30,7 +30,7 @@ class Experience:
     def __init__(self, node: NodeContext) -> None:
         self._jobs = node.services[Jobs]
         self._buyer = node.services[Buyer]
-        self._promises: dict[Job, _Promise] = {}
+        self._promises: dict[TrackedJob, _Promise] = {}
 
     def learn_speeds(self) -> dict[str, float]:
         return award.learn_speeds(
@@ -38,7 +38,9 @@ class Experience:
             for job, command in self._list_timed()
         )
 
-    def estimate_demand(self, name: str, folder: str, speeds: dict[str, float]) -> award.Demand:
+    def estimate_demand(
+        self, name: str, folder: str, speeds: dict[str, float]
+    ) -> award.CommandDemand:
         """The size of a command, by its last run in the project around this folder."""
         for job, command in self._list_timed():
             record = job.record
@@ -47,10 +49,12 @@ class Experience:
                 busy_cores = record.core_ms / max(1, run_ms)
                 # A parallel program may have lacked cores, so it could use some more.
                 cores = 1 if busy_cores < 1.5 else 2 * busy_cores
-                return award.Demand(record.core_ms / 1_000 * speeds.get(command.seller, 1), cores)
-        return award.Demand()
+                return award.CommandDemand(
+                    record.core_ms / 1_000 * speeds.get(command.seller, 1), cores
+                )
+        return award.CommandDemand()
 
-    def _list_timed(self) -> list[tuple[Job, JobCommand]]:
+    def _list_timed(self) -> list[tuple[TrackedJob, JobCommand]]:
         timed = (
             (job, job.record.command)
             for job in self._jobs.list_newest()
@@ -58,14 +62,14 @@ class Experience:
         )
         return list(islice(timed, _TIMED_JOBS_MAX))
 
-    def note_outcome(self, job: Job, seller: bytes, outcome: Outcome, price: int) -> None:
+    def note_outcome(self, job: TrackedJob, seller: bytes, outcome: Outcome, price: int) -> None:
         """Rate a seller. A program's own failure, or a limit that it has met, counts for nobody."""
         if outcome.is_lost or outcome.exit_code is not None:
             self._buyer.scout.note_outcome(seller, not outcome.is_lost, price)
         if outcome.exit_code == 0 and not outcome.is_lost:
             job.record.core_ms = outcome.core_ms
 
-    def expect_start(self, job: Job, record: SellerRecord, cores: int) -> None:
+    def expect_start(self, job: TrackedJob, record: CallExperience, cores: int) -> None:
         """Hold a seller to its bid, unless that is old, or this account has other work there."""
         self._promises.pop(job, None)
         is_fresh = read_trio_ms() < record.quoted_ms + HISTORY_MS
@@ -85,10 +89,10 @@ class Experience:
                 elif job.run_state is RunState.QUEUED and not job.stall_reason:
                     promise.waited_s += 1  # ticks, since this machine's sleep must not count
 
-    def _is_pending(self, job: Job, promise: _Promise) -> bool:
+    def _is_pending(self, job: TrackedJob, promise: _Promise) -> bool:
         has_other_work = any(
-            (run.seller, run.capability) == (promise.seller, WARE) and run.job != job.record.id
-            for run in self._buyer.deals.runs.records.values()
+            (run.seller, run.capability) == (promise.seller, PRODUCT) and run.job != job.record.id
+            for run in self._buyer.suppliers.runs.records.values()
         )
         is_waiting = job.run_state in (RunState.RECEIVING, RunState.QUEUED)
         return is_waiting and not (has_other_work or job.record.report.closed)

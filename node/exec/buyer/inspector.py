@@ -4,7 +4,7 @@ import trio
 
 from econode.exec.formats import messages
 from econode.exec.formats.messages import Refusal
-from econode.exec.formats.queue_messages import Inspect, Inspection, Usage
+from econode.exec.formats.queue_messages import Inspect, Inspection, RunUsage
 from econode.exec.formats.states import RunState
 from econode.schemas.commands import CommandUsage
 from econode.schemas.jobs import JobCommand
@@ -14,7 +14,7 @@ from node.exec.buyer.purchases import CommandPurchases
 from node.place import NodeContext
 from node.problem import Problem
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.exec.series import list_busy_cores
 
 _REPLY_SECONDS = 3.0
@@ -32,7 +32,7 @@ class Inspector:
         if job.record.command is None:
             raise Problem("not-found", "only a single command is measured", status=404)
         if job.record.usage:
-            return _describe(messages.decode(job.record.usage, Usage))
+            return _describe(messages.decode(job.record.usage, RunUsage))
         inspection = await self._ask(job, job.record.command)
         if isinstance(inspection, str):
             return CommandUsage(inspection)
@@ -58,7 +58,7 @@ class Inspector:
                     self._jobs.note_detached(job, inspection.state is RunState.ENDED)
         await trio.sleep_forever()
 
-    def _list_old_jobs(self) -> list[tuple[Job, JobCommand]]:
+    def _list_old_jobs(self) -> list[tuple[TrackedJob, JobCommand]]:
         return [
             (job, command)
             for job in self._jobs.list_newest()
@@ -67,7 +67,7 @@ class Inspector:
             and command.exit_code is not None
         ]
 
-    async def _ask(self, job: Job, command: JobCommand) -> Inspection | str:
+    async def _ask(self, job: TrackedJob, command: JobCommand) -> Inspection | str:
         """The seller's response, or the reason why there is none."""
         seller = parse_peer_id(command.seller)
         request = messages.encode(Inspect(bytes.fromhex(command.run)))
@@ -84,7 +84,7 @@ class Inspector:
         return response
 
 
-def _describe(usage: Usage) -> CommandUsage:
+def _describe(usage: RunUsage) -> CommandUsage:
     cores = tuple(round(busy, 2) for busy in list_busy_cores(usage))
     memory_bytes = tuple(size for _, size in usage.steps)
     return CommandUsage("", usage.step_ms, usage.ran_ms, cores, memory_bytes)

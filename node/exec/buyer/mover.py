@@ -1,9 +1,10 @@
 """Moves a single detached job to a partner that is idle, for as long as it waits in a queue.
 
-Its command has left a `Spare` order for each agreed partner, and the files in the depot.
+Its command has left a `FallbackOrder` order for each agreed partner, and the files in the depot.
 
 Invariants:
-- A `Move` is stored before its withdrawal is sent, and bought only after the seller has confirmed
+- A `JobMove` is stored before its withdrawal is sent, and bought only after the seller has
+confirmed
   the withdrawal. So the job never runs at both.
 - A purchase that may have reached its seller is repeated only there, under the same id.
 """
@@ -18,7 +19,7 @@ from msgspec.structs import replace
 
 from econode.exec import transfer
 from econode.exec.formats import messages
-from econode.exec.formats.messages import OFFSET_PAST_LOG_END, WARE, Order, Poll, Progress
+from econode.exec.formats.messages import OFFSET_PAST_LOG_END, PRODUCT, Order, Poll, Progress
 from econode.exec.formats.queue_messages import Withdraw, Withdrawn
 from econode.exec.formats.revisions import REVISION
 from econode.exec.formats.states import RunState
@@ -28,7 +29,7 @@ from econode.exec.place.vetting import find_obstacle
 from econode.exec.run.remote_command import encode_purchase
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import JobCommand
-from econode.schemas.starts import Spare
+from econode.schemas.starts import FallbackOrder
 from identity.errors import InvalidBytes
 from node.calls.buyer import Buyer
 from node.exec.buyer.asked_seller import AskedSeller
@@ -38,7 +39,7 @@ from node.exec.buyer.depot import Depot
 from node.exec.buyer.purchases import CommandPurchases
 from node.exec.http.uploaded_commands import CommandOrders
 from node.exec.queue.store import RunStore
-from node.functions.purchases import Purchase
+from node.functions.purchases import PackPurchase
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.machine.beat import await_beat
@@ -46,15 +47,15 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.exec.placing import MOVES_MAX
 
 _ROUND_SECONDS = 3.0
 _REST_SECONDS = 60.0
-_DEMAND = award.Demand(cores=1)
+_DEMAND = award.CommandDemand(cores=1)
 
 
-class Move(msgspec.Struct):
+class JobMove(msgspec.Struct):
     """The job leaves `source`, to become the `run` at `seller`."""
 
     source: JobCommand
@@ -66,9 +67,9 @@ class Move(msgspec.Struct):
 
 class Standby(msgspec.Struct, eq=False):
     job: bytes
-    spares: dict[str, Spare]
+    spares: dict[str, FallbackOrder]
     moves: int = 0
-    move: Move | None = None
+    move: JobMove | None = None
 
 
 class Mover:
@@ -94,7 +95,7 @@ class Mover:
         spares = (spare for each in self._standbys.values() for spare in each.spares.values())
         return [recipe for spare in spares for recipe in _list_recipes(spare)]
 
-    async def accept(self, job: Job, spares: tuple[Spare, ...]) -> None:
+    async def accept(self, job: TrackedJob, spares: tuple[FallbackOrder, ...]) -> None:
         """Only a job's first spares count. Raises Problem."""
         try:
             is_own = all(_read_order(spare).job == job.record.id for spare in spares)
@@ -123,7 +124,7 @@ class Mover:
                         self._busy[standby] = seller
                         nursery.start_soon(self._move, standby, job, bids.get(seller))
 
-    def _list_waiting(self) -> list[tuple[Standby, Job]]:
+    def _list_waiting(self) -> list[tuple[Standby, TrackedJob]]:
         """The jobs that may still move, the oldest first. The others lose their snapshots."""
         waiting = []
         for standby in list(self._standbys.values()):
@@ -142,7 +143,7 @@ class Mover:
         self._rests_until = {key: at for key, at in self._rests_until.items() if at > now}
         return waiting
 
-    def _may_move(self, standby: Standby, job: Job) -> bool:
+    def _may_move(self, standby: Standby, job: TrackedJob) -> bool:
         if job.record.is_cancelled or job.record.report.closed:
             return False
         if standby.move is not None:
@@ -151,7 +152,9 @@ class Mover:
         is_linked = self._node.services[Chains].is_linked(standby.job)
         return standby.moves < MOVES_MAX and not (has_begun or is_linked)
 
-    def _choose_seller(self, standby: Standby, job: Job, bids: dict[str, CommandBid]) -> str | None:
+    def _choose_seller(
+        self, standby: Standby, job: TrackedJob, bids: dict[str, CommandBid]
+    ) -> str | None:
         if (move := standby.move) and move.may_be_bought:
             return move.seller
         assert job.record.command is not None
@@ -177,7 +180,7 @@ class Mover:
                 return peer
         return None
 
-    async def _move(self, standby: Standby, job: Job, bid: CommandBid | None) -> None:
+    async def _move(self, standby: Standby, job: TrackedJob, bid: CommandBid | None) -> None:
         peer = self._busy[standby]
         try:
             if job.record.grant is not None:  # the token's limit and cache hold for the new run
@@ -194,7 +197,7 @@ class Mover:
         finally:
             del self._busy[standby]
 
-    async def _plan(self, standby: Standby, job: Job, peer: str) -> None:
+    async def _plan(self, standby: Standby, job: TrackedJob, peer: str) -> None:
         """Send the files first, so that the job is in no queue for only a moment."""
         seller = AskedSeller(self._purchases, job, peer)
         for recipe in _list_recipes(standby.spares[peer]):
@@ -205,7 +208,7 @@ class Mover:
         assert job.record.command is not None
         if standby.move is None and self._node.services[Chains].is_linked(standby.job):
             raise Problem("job-begun", "another job follows it at its seller")
-        move = standby.move = standby.move or Move(job.record.command, "", b"")
+        move = standby.move = standby.move or JobMove(job.record.command, "", b"")
         move.seller = peer
         move.run = secrets.token_bytes(16)
         job.is_moving = True
@@ -214,7 +217,7 @@ class Mover:
         self._store.put(("standby", b"", standby.job), standby)
         await self._store.flush()
 
-    async def _withdraw(self, standby: Standby, job: Job) -> bool:
+    async def _withdraw(self, standby: Standby, job: TrackedJob) -> bool:
         move = standby.move
         assert move is not None
         await self._save(standby)
@@ -228,7 +231,7 @@ class Mover:
             await self._save(standby)
         return move.is_withdrawn
 
-    async def _buy(self, standby: Standby, job: Job, bid: CommandBid | None) -> None:
+    async def _buy(self, standby: Standby, job: TrackedJob, bid: CommandBid | None) -> None:
         move = standby.move
         assert move is not None
         seller = AskedSeller(self._purchases, job, move.seller)
@@ -243,8 +246,8 @@ class Mover:
                 order, spare.cores or bid.cores, spare.memory_bytes, budget
             )
             attempt = job.record.order.run
-            purchase = Purchase(
-                attempt, WARE, seller.key, data, 0, move.run, limit_ms, is_kept=True
+            purchase = PackPurchase(
+                attempt, PRODUCT, seller.key, data, 0, move.run, limit_ms, is_kept=True
             )
             is_first_try = not move.may_be_bought
             move.may_be_bought = True
@@ -273,16 +276,16 @@ class Mover:
         await self._purchases.cover(standby.job.hex())
 
 
-async def _has_run(seller: AskedSeller, move: Move) -> bool:
+async def _has_run(seller: AskedSeller, move: JobMove) -> bool:
     """Whether a seller has taken the job, rather than refused it. Raises Problem."""
     return (await seller.request(Poll(move.run, OFFSET_PAST_LOG_END), Progress)).is_known
 
 
-def _read_order(spare: Spare) -> Order:
+def _read_order(spare: FallbackOrder) -> Order:
     order: Order = messages.decode(spare.order, Order)
     return order
 
 
-def _list_recipes(spare: Spare) -> list[bytes]:
+def _list_recipes(spare: FallbackOrder) -> list[bytes]:
     order = _read_order(spare)
     return [*order.manifests, order.included]

@@ -27,7 +27,7 @@ from econode.exec.formats import messages
 from econode.exec.formats.messages import (
     DEPOT_PREFIX,
     OFFSET_PAST_LOG_END,
-    WARE,
+    PRODUCT,
     Done,
     Fetched,
     Forget,
@@ -41,7 +41,7 @@ from econode.exec.formats.messages import (
 from econode.exec.formats.queue_messages import Follow
 from econode.exec.formats.states import RunState
 from econode.exec.formats.steps import StartStep
-from econode.formats.direct_packs import MS_MAX, Head, decode_input, encode_input
+from econode.formats.direct_packs import MS_MAX, PackHead, decode_input, encode_input
 from econode.formats.pack_format import InvalidPack
 from econode.schemas.commands import CommandLog, JobCover
 from econode.schemas.jobs import REASON_CHARS_MAX, JobCommand
@@ -59,7 +59,7 @@ from node.exec.channel import Channel
 from node.exec.queue.cover import RunCover
 from node.exec.queue.store import RunStore
 from node.functions.line import serve_packs
-from node.functions.purchases import Purchase, Purchases
+from node.functions.purchases import PackPurchase, PackPurchases
 from node.grants.purse import ASKER
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -68,7 +68,7 @@ from node.service_set import ServiceSet
 from node.services.agreed_prices import COMMANDS, AgreedPrices, price_time
 from node.services.avoided import AVOIDED
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.calls.rates import Rates
 from protocols.exec.urgency import raise_rate
 
@@ -83,7 +83,7 @@ _INTERRUPT_SECONDS = 120.0
 """A command that lives on for this long has survived Ctrl-C, as a debugger does."""
 
 
-def has_owner_ended(job: Job, exit_code: int | None, now_s: float) -> bool:
+def has_owner_ended(job: TrackedJob, exit_code: int | None, now_s: float) -> bool:
     """Whether the owner's Ctrl-C explains why a command has not succeeded."""
     is_by_signal = exit_code == 128 + signal.SIGINT
     if job.interrupted_s is None:
@@ -98,7 +98,7 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
     job = services[Jobs].get_own(query.get("job", ["none"])[0])
     line = _LinePurchases(services[CommandPurchases])
     try:
-        await serve_packs(line, job.record.order.run, WARE, receive, send)
+        await serve_packs(line, job.record.order.run, PRODUCT, receive, send)
     finally:
         is_abandoned = line.is_attending and not job.record.report.closed
         if is_abandoned and not services[Buyer].runs.is_stopping:
@@ -113,12 +113,12 @@ class _LinePurchases:
         self._purchases = purchases
         self.is_attending = False
 
-    async def buy(self, purchase: Purchase) -> list[bytes]:
+    async def buy(self, purchase: PackPurchase) -> list[bytes]:
         if purchase.id and not purchase.is_kept:
             self.is_attending = True
         return await self._purchases.buy(purchase)
 
-    def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
+    def finish(self, purchase: PackPurchase, output_bytes: int | None) -> None:
         self._purchases.finish(purchase, output_bytes)
 
 
@@ -127,7 +127,7 @@ class CommandPurchases:
         self._node = node
         self._jobs = node.services[Jobs]
         self._buyer = node.services[Buyer]
-        self._purchases = node.services[Purchases]
+        self._purchases = node.services[PackPurchases]
         self._experience = node.services[Experience]
         self._depot = node.services[Depot]
         self.on_forgotten: list[Callable[[str, bytes], Awaitable[None]]] = []
@@ -141,7 +141,7 @@ class CommandPurchases:
             while True:
                 for exchange in self._buyer.runs.list_exchanges():
                     run = exchange.run
-                    is_detached = run and run.capability == WARE and run.is_kept
+                    is_detached = run and run.capability == PRODUCT and run.is_kept
                     if run and is_detached and not (exchange.wants_output or run.is_cancelled):
                         nursery.start_soon(self._await_detached, run)
                 oldest = trio.current_time() - _STAY_CONNECTED_SECONDS
@@ -181,7 +181,7 @@ class CommandPurchases:
             return progress.outcome
         return None
 
-    async def buy(self, purchase: Purchase) -> list[bytes]:
+    async def buy(self, purchase: PackPurchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)
         asker = ASKER.get()
         cache = asker.grant.id + 1 if asker else 0
@@ -221,11 +221,11 @@ class CommandPurchases:
             self._record_outcome(job, purchase.seller, purchase.id, outcome)
         return pieces
 
-    def give_up(self, job: Job, problem: Problem) -> None:
+    def give_up(self, job: TrackedJob, problem: Problem) -> None:
         """End a single command that has left its seller's queue, and cannot be bought again."""
         self._record_outcome(job, b"", b"", Outcome(failure=problem.detail))
 
-    def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
+    def finish(self, purchase: PackPurchase, output_bytes: int | None) -> None:
         self._purchases.finish(purchase, output_bytes)
         run = purchase.bought
         has_left = output_bytes is None and not self._buyer.runs.is_stopping
@@ -234,7 +234,7 @@ class CommandPurchases:
             with suppress(RuntimeError):  # this service is being restarted
                 self._nursery.start_soon(self._await_detached, run)
 
-    async def _check_and_record_order(self, purchase: Purchase, job: Job) -> None:
+    async def _check_and_record_order(self, purchase: PackPurchase, job: TrackedJob) -> None:
         head, order = _decode_order(purchase.data)
         if order.job != job.record.id:
             raise Problem("invalid-request", "the order names another job")
@@ -268,7 +268,9 @@ class CommandPurchases:
             job.run_state = RunState.RECEIVING
             self._jobs.save(job)
 
-    def _record_outcome(self, job: Job, seller: bytes, sale: bytes, outcome: Outcome) -> None:
+    def _record_outcome(
+        self, job: TrackedJob, seller: bytes, sale: bytes, outcome: Outcome
+    ) -> None:
         record = job.record
         if outcome.exit_code is not None:
             calls = outcome.tally.done + outcome.tally.failed if outcome.tally else 1
@@ -294,7 +296,7 @@ class CommandPurchases:
         job.runs = 0
         self._jobs.save(job)
 
-    def _note_request(self, job: Job, request: bytes) -> None:
+    def _note_request(self, job: TrackedJob, request: bytes) -> None:
         if job.record.command and len(request) <= _NOTED_REQUEST_BYTES_MAX:
             with suppress(InvalidBytes):  # it is another request
                 if isinstance(messages.decode(request, Fetched | Interrupt), Interrupt):
@@ -306,14 +308,14 @@ class CommandPurchases:
     async def cover(self, prefix: str) -> JobCover:
         """Fund the tabs at a detached job's sellers. Raises Problem."""
         job = self._jobs.get_own(prefix)
-        runs = self._buyer.deals.runs.records.values()
+        runs = self._buyer.suppliers.runs.records.values()
         sellers = {run.seller for run in runs if run.job == job.record.id}
         await self._buyer.runs.raise_ceilings()
         times = [await self._node.services[RunCover].arrange(seller) for seller in sellers]
         await self._jobs.flush()  # the machine may be switched off next
         return JobCover(min((ms for ms in times if ms is not None), default=None))
 
-    async def forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
+    async def forward_request(self, seller: bytes, job: TrackedJob, request: bytes) -> bytes:
         """Answer a client's request from the depot, or else by its seller. Raises Problem."""
         if (response := await self._depot.answer(job.record.id, request)) is None:
             job.client_requests += 1
@@ -327,7 +329,9 @@ class CommandPurchases:
                 await self._note_response(seller, job, request, response)
         return response
 
-    async def _note_response(self, seller: bytes, job: Job, request: bytes, data: bytes) -> None:
+    async def _note_response(
+        self, seller: bytes, job: TrackedJob, request: bytes, data: bytes
+    ) -> None:
         """Note what the depot need no longer keep. Raises InvalidBytes."""
         asked: Poll | Forget = messages.decode(request, Poll | Forget)
         record = job.record
@@ -342,7 +346,7 @@ class CommandPurchases:
             if outcome is not None and not outcome.is_withdrawal:
                 self._jobs.note_output_read(job)
 
-    async def ask_seller(self, seller: bytes, job: Job, request: bytes) -> bytes:
+    async def ask_seller(self, seller: bytes, job: TrackedJob, request: bytes) -> bytes:
         if seller in self._node.avoided and _carries_files(request):
             return messages.encode(Refusal(f"it gets no further files, since {AVOIDED}"))
         self._note_request(job, request)
@@ -353,13 +357,13 @@ class CommandPurchases:
             response = await ask()
             if _is_withheld(response):
                 # A seller that stopped may have missed the last payment. A session repeats it.
-                self._buyer.deals.begin(self._buyer.deals.get(seller))
+                self._buyer.suppliers.begin(self._buyer.suppliers.get(seller))
             return response
         with trio.move_on_after(_LOG_TIMEOUT_SECONDS), suppress(Problem):
             return await ask()
         return messages.encode(Done())  # its seller is off, and deletes the run in two weeks
 
-    def _is_release_of_collected(self, job: Job, request: bytes) -> bool:
+    def _is_release_of_collected(self, job: TrackedJob, request: bytes) -> bool:
         runs = self._depot.collected.get(job.record.id)
         if runs and len(request) <= _NOTED_REQUEST_BYTES_MAX:
             with suppress(InvalidBytes):  # it is another request
@@ -386,7 +390,7 @@ class CommandPurchases:
         )
 
 
-def _has_moved(job: Job, run: bytes, outcome: Outcome) -> bool:
+def _has_moved(job: TrackedJob, run: bytes, outcome: Outcome) -> bool:
     """Whether a single command has left this run for another seller, so that its job stays open."""
     command = job.record.command
     return command is not None and (outcome.is_withdrawal or command.run != run.hex())
@@ -416,7 +420,7 @@ def _confine_request(data: bytes, cache: int) -> bytes:
     return messages.encode(replace(request, cache=cache))
 
 
-def _decode_order(data: bytes) -> tuple[Head, Order]:
+def _decode_order(data: bytes) -> tuple[PackHead, Order]:
     try:
         head, (item,) = decode_input(data)
         return head, messages.decode(item, Order)

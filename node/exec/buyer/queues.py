@@ -7,8 +7,8 @@ import trio
 from msgspec.structs import replace
 
 from econode.exec.formats import messages
-from econode.exec.formats.messages import TERM_SECONDS, WARE, Refusal
-from econode.exec.formats.queue_messages import ListQueue, PricePoint, QueueEntry, QueueListing
+from econode.exec.formats.messages import PRODUCT, TERM_SECONDS, Refusal
+from econode.exec.formats.queue_messages import ListQueue, QueueEntry, QueueListing, RatePoint
 from econode.exec.formats.states import RunState
 from econode.schemas.commands import MachinePrice, MachineQueue, QueuedJob, Queues
 from identity.errors import InvalidBytes
@@ -18,7 +18,7 @@ from node.calls.market import replace_unprintable
 from node.exec.buyer.bids import Bids
 from node.exec.channel import Channel
 from node.exec.queue.pricing import Pricing
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.membership.names.service import Naming
@@ -38,7 +38,7 @@ _BY_ACTIVITY = (RunState.RUNNING, RunState.PREPARING, RunState.FROZEN, RunState.
 class QueueViews:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._sales = node.services[Sales]
+        self._sales = node.services[HostedSales]
         self._disconnects_at = inf
 
     async def ask(
@@ -166,13 +166,13 @@ class QueueViews:
 
     def _list_jobs_by_seller(self) -> dict[bytes, set[bytes]]:
         by_seller = defaultdict[bytes, set[bytes]](set)
-        for run in self._node.services[Buyer].deals.runs.records.values():
-            if run.capability == WARE and not run.has_ended:
+        for run in self._node.services[Buyer].suppliers.runs.records.values():
+            if run.capability == PRODUCT and not run.has_ended:
                 by_seller[run.seller].add(run.job)
         return by_seller
 
 
-def _describe_prices(points: tuple[PricePoint, ...]) -> tuple[MachinePrice, ...]:
+def _describe_prices(points: tuple[RatePoint, ...]) -> tuple[MachinePrice, ...]:
     now_ms = read_clock_ms()
     return tuple(
         MachinePrice(now_ms - point.age_ms, point.rate / 1_000, point.load_percent / 100)

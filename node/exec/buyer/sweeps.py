@@ -1,4 +1,4 @@
-"""Stores this account's sweeps, gives each a `Shepherd`, and reports them as jobs."""
+"""Stores this account's sweeps, gives each a `SweepSupervisor`, and reports them as jobs."""
 
 import zlib
 from collections.abc import Callable, Iterator, Sequence
@@ -30,7 +30,7 @@ from identity.keys import compute_peer_id
 from node.calls.buyer import Buyer
 from node.calls.market import replace_unprintable
 from node.exec.buyer import turns
-from node.exec.buyer.shepherd import Shepherd, make_key
+from node.exec.buyer.supervisor import SweepSupervisor, make_key
 from node.exec.channel import Channel
 from node.exec.queue.store import RunStore
 from node.machine.beat import await_beat
@@ -41,9 +41,9 @@ from node.schemas.peer_ids import read_peer_id
 from node.services.avoided import AVOIDED
 from node.services.direct_scores import DirectScores
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.exec.placing import FULL_TRUST, compute_trust, deal_by_trust
-from protocols.exec.sweeps import HOME, Array, Ending, SweepRecord
+from protocols.exec.sweeps import HOME, Array, InputEnding, SweepRecord
 
 _REPLY_SECONDS = 60.0
 _BATCH_BYTES = messages.MESSAGE_BYTES_MAX // 2
@@ -62,8 +62,8 @@ class Sweeps:
         self._node = node
         self._jobs = node.services[Jobs]
         self._store = node.services[RunStore]
-        self._shepherds: dict[bytes, Shepherd] = {}
-        self._pages: dict[bytes, dict[int, dict[int, Ending]]] = {}
+        self._supervisors: dict[bytes, SweepSupervisor] = {}
+        self._pages: dict[bytes, dict[int, dict[int, InputEnding]]] = {}
         """The endings of attended sweeps, by job and page. Only a changed page is written."""
         self._eager_until: dict[Array, float] = {}
         self._wake_ups: dict[Array, trio.Event] = {}
@@ -74,7 +74,7 @@ class Sweeps:
             for _, job, sweep in await self._store.read_all(kind, SweepRecord):
                 self._update_job(self._register(sweep))
                 self._pages[job] = {}
-        for job, number, page in await self._store.read_all("endings", dict[int, Ending]):
+        for job, number, page in await self._store.read_all("endings", dict[int, InputEnding]):
             self._pages.setdefault(job, {})[int(number)] = page
         if not self._store.is_unreadable:
             self._restore_lost()
@@ -88,7 +88,7 @@ class Sweeps:
         for job in list(self._jobs.list_newest()):
             record = job.record
             is_sweep = record.is_detached and record.command is None
-            if not is_sweep or record.is_fetched or record.id in self._shepherds:
+            if not is_sweep or record.is_fetched or record.id in self._supervisors:
                 continue
             if record.sweep:
                 sweep = msgspec.msgpack.decode(record.sweep, type=SweepRecord)
@@ -98,46 +98,46 @@ class Sweeps:
                 record.report = replace(record.report, reason=_RECORD_LOST)
                 self._jobs.save(job)
 
-    def _register(self, sweep: SweepRecord) -> Shepherd:
+    def _register(self, sweep: SweepRecord) -> SweepSupervisor:
         ask = partial(self._ask, sweep.job)
-        shepherd = Shepherd(
+        supervisor = SweepSupervisor(
             sweep, self._store, ask, lambda: read_clock_ms() / 1_000, self._read_trust
         )
-        self._shepherds[sweep.job] = shepherd
-        return shepherd
+        self._supervisors[sweep.job] = supervisor
+        return supervisor
 
     def _read_trust(self, seller: bytes) -> int:
         return compute_trust(self._node.services[DirectScores].read_verdict(seller).witnesses_ppm)
 
     def find(self, job: bytes) -> SweepRecord | None:
-        return shepherd.sweep if (shepherd := self._shepherds.get(job)) else None
+        return supervisor.sweep if (supervisor := self._supervisors.get(job)) else None
 
     def list_unfetched(self) -> list[SweepRecord]:
-        sweeps = (shepherd.sweep for shepherd in self._shepherds.values())
+        sweeps = (supervisor.sweep for supervisor in self._supervisors.values())
         return [sweep for sweep in sweeps if not sweep.is_attended and sweep.delivered is None]
 
     async def run(self) -> None:
         async with trio.open_nursery() as self._nursery:
             try:
-                for shepherd in self._shepherds.values():
-                    self._begin_tending(shepherd, shepherd.sweep.arrays)
+                for supervisor in self._supervisors.values():
+                    self._begin_tending(supervisor, supervisor.sweep.arrays)
                 await trio.sleep_forever()
             finally:
                 self._nursery = None
 
-    def _begin_tending(self, shepherd: Shepherd, arrays: list[Array]) -> None:
+    def _begin_tending(self, supervisor: SweepSupervisor, arrays: list[Array]) -> None:
         for array in arrays:
             if self._nursery is not None and not array.is_direct:
-                self._nursery.start_soon(self._tend, shepherd, array)
+                self._nursery.start_soon(self._tend, supervisor, array)
 
-    async def _tend(self, shepherd: Shepherd, array: Array) -> None:
-        sweep = shepherd.sweep
+    async def _tend(self, supervisor: SweepSupervisor, array: Array) -> None:
+        sweep = supervisor.sweep
         while self._needs_tending(sweep, array):
             with suppress(OSError):  # the store's warning reports it
-                await shepherd.step(array)
-            await self._follow_sale(shepherd, array)
-            self._update_job(shepherd)
-            await self._await_next_step(shepherd, array)
+                await supervisor.step(array)
+            await self._follow_sale(supervisor, array)
+            self._update_job(supervisor)
+            await self._await_next_step(supervisor, array)
         self._eager_until.pop(array, None)
         self._wake_ups.pop(array, None)
         if sweep.has_ended and not any(each.unsent for each in sweep.arrays):
@@ -154,10 +154,10 @@ class Sweeps:
             return len(array.inputs) > len(array.undelivered)
         return sweep.delivered is None and bool(sweep.list_unfinished(array))
 
-    async def _await_next_step(self, shepherd: Shepherd, array: Array) -> None:
-        sweep = shepherd.sweep
+    async def _await_next_step(self, supervisor: SweepSupervisor, array: Array) -> None:
+        sweep = supervisor.sweep
         if not sweep.is_attended:
-            is_idle = sweep.has_ended and not shepherd.views[array].is_reachable
+            is_idle = sweep.has_ended and not supervisor.views[array].is_reachable
             await await_beat(_SLOW_STEP_SECONDS if is_idle else 1.0)
             return
         await trio.sleep(_EAGER_STEP_SECONDS)
@@ -166,19 +166,19 @@ class Sweeps:
                 await self._wake_ups.setdefault(array, trio.Event()).wait()
         self._wake_ups.pop(array, None)
 
-    async def _follow_sale(self, shepherd: Shepherd, array: Array) -> None:
+    async def _follow_sale(self, supervisor: SweepSupervisor, array: Array) -> None:
         """Notice a sale that this node has cancelled, and cancel one that has lost its inputs."""
         buyer = self._node.services[Buyer]
         run = buyer.runs.find(array.sale)
-        if run is not None and run.job != shepherd.sweep.job:  # a token has named another's sale
+        if run is not None and run.job != supervisor.sweep.job:  # a token has named another's sale
             run = None
         if run is not None and array.is_abandoned and not array.has_ended:
             with suppress(OSError):  # else a crash could leave its inputs in a cancelled sale
-                await shepherd.save()
+                await supervisor.save()
                 buyer.runs.cancel(array.sale)
         if not array.has_ended and (run is None or run.is_cancelled):
             array.has_ended = True
-            self._store.put(make_key(shepherd.sweep), shepherd.sweep)
+            self._store.put(make_key(supervisor.sweep), supervisor.sweep)
 
     async def _ask(
         self, job: bytes, seller: bytes, request: messages.Request
@@ -191,11 +191,11 @@ class Sweeps:
 
     # --- the job ----------------------------------------------------------------------------------
 
-    def _update_job(self, shepherd: Shepherd) -> None:
-        sweep = shepherd.sweep
+    def _update_job(self, supervisor: SweepSupervisor) -> None:
+        sweep = supervisor.sweep
         if (job := self._jobs.find(sweep.job)) is None:
             return
-        placement = shepherd.look()
+        placement = supervisor.look()
         standstills = ((x, placement.explain_standstill(x)) for x in sweep.arrays)
         reasons = (_name_place(array, reason) for array, reason in standstills if reason)
         job.part_reason = "; ".join(reasons)[: 4 * REASON_CHARS_MAX]
@@ -207,7 +207,7 @@ class Sweeps:
         if not sweep.is_attended:  # else the command reports
             self._report(sweep, job)
 
-    def _report(self, sweep: SweepRecord, job: Job) -> None:
+    def _report(self, sweep: SweepRecord, job: TrackedJob) -> None:
         record = job.record
         # No backup holds a chain, so a restored node must cancel a follower that still waited.
         is_restorable = not (record.is_fetched or sweep.awaits_inputs or job.chain_state)
@@ -236,47 +236,47 @@ class Sweeps:
 
     def note_outcome(self, job: bytes, sale: bytes, outcome: Outcome) -> None:
         """Record the end of a job's call, if that is an array."""
-        if (shepherd := self._shepherds.get(job)) is None:
+        if (supervisor := self._supervisors.get(job)) is None:
             return
-        sweep = shepherd.sweep
+        sweep = supervisor.sweep
         for array in sweep.arrays:
             if array.sale == sale and not array.is_abandoned:
                 array.has_ended = True
                 array.tally = outcome.tally or array.tally
                 sweep.reason = outcome.failure or sweep.reason
         self._store.put(make_key(sweep), sweep)
-        self._update_job(shepherd)
+        self._update_job(supervisor)
 
     # --- for the local API ------------------------------------------------------------------------
 
     async def begin(self, prefix: str, plan: SweepPlan) -> SweepShown:
         job = self._jobs.get_own(prefix)
         id_ = job.record.id
-        if id_ not in self._shepherds:
+        if id_ not in self._supervisors:
             self._forget_old()
-            shepherd = self._register(_make_record(id_, plan, self._read_trust))
+            supervisor = self._register(_make_record(id_, plan, self._read_trust))
             self._store.put(("inputs", b"", id_), msgspec.msgpack.encode(plan.inputs))
             job.record.is_detached = True
             job.run_state = RunState.QUEUED
             self._jobs.save(job)
-            self._update_job(shepherd)
-            self._begin_tending(shepherd, shepherd.sweep.arrays)
-        await self._save(self._shepherds[id_])
+            self._update_job(supervisor)
+            self._begin_tending(supervisor, supervisor.sweep.arrays)
+        await self._save(self._supervisors[id_])
         await self._jobs.flush()
         return self.show(prefix)
 
-    async def take_inputs(self, job: Job, commands: Sequence[SweepInput]) -> bool:
+    async def take_inputs(self, job: TrackedJob, commands: Sequence[SweepInput]) -> bool:
         """Let a waiting sweep run these inputs. False if it must be asked again. Raises Problem.
 
         An input that it had before keeps its files, and the others get none of their own.
         """
-        shepherd = self._shepherds[job.record.id]
-        sweep = shepherd.sweep
+        supervisor = self._supervisors[job.record.id]
+        sweep = supervisor.sweep
         # A fetch names the results by this list, so it must be stored before the inputs change.
         job.record.inherited_inputs = zlib.compress(msgspec.msgpack.encode(commands))
         self._jobs.save(job)
         await self._jobs.flush()
-        await self._save(shepherd)
+        await self._save(supervisor)
         stored = await self._store.read(("inputs", b"", sweep.job))
         former = msgspec.msgpack.decode(stored, type=list[SweepInput])
         if not all(array.is_settled for array in sweep.arrays):
@@ -301,7 +301,7 @@ class Sweeps:
         job.record.report = replace(job.record.report, total=len(inputs))
         self._jobs.save(job)
         await self._jobs.flush()
-        await self._save(shepherd)
+        await self._save(supervisor)
         return True
 
     def is_replacing_inputs(self, job: bytes, sale: bytes) -> bool:
@@ -312,23 +312,23 @@ class Sweeps:
     async def take_turn(self, prefix: str, turn: SweepTurn) -> SweepDuties:
         """Take an attending command's news, and say what it must do next."""
         id_ = self._jobs.get_own(prefix).record.id
-        if id_ not in self._shepherds:
+        if id_ not in self._supervisors:
             self._forget_old()
             self._register(turns.make_record(id_, turn))
-        shepherd = self._shepherds[id_]
-        sweep = shepherd.sweep
+        supervisor = self._supervisors[id_]
+        sweep = supervisor.sweep
         known = len(sweep.arrays)
-        changed = turns.apply(shepherd, turn)
-        self._begin_tending(shepherd, sweep.arrays[known:])
+        changed = turns.apply(supervisor, turn)
+        self._begin_tending(supervisor, sweep.arrays[known:])
         self._file_endings(sweep)
-        shepherd.look().decide()
+        supervisor.look().decide()
         for array in sweep.arrays:
             if not array.is_direct and (array in changed or array.leaving):
                 self._eager_until[array] = trio.current_time() + _EAGER_SECONDS
                 self._wake_ups.get(array, trio.Event()).set()
-        duties = turns.list_duties(shepherd)
-        await self._save(shepherd)  # before the command acts on it
-        self._update_job(shepherd)
+        duties = turns.list_duties(supervisor)
+        await self._save(supervisor)  # before the command acts on it
+        self._update_job(supervisor)
         return duties
 
     def _file_endings(self, sweep: SweepRecord) -> None:
@@ -339,9 +339,9 @@ class Sweeps:
             self._store.put(("endings", sweep.job, b"%d" % number), pages[number])
         sweep.endings = {}
 
-    async def _save(self, shepherd: Shepherd) -> None:
+    async def _save(self, supervisor: SweepSupervisor) -> None:
         try:
-            await shepherd.save()
+            await supervisor.save()
         except OSError as error:
             detail = f"the sweep cannot be stored: {error.strerror}"
             raise Problem(
@@ -349,17 +349,17 @@ class Sweeps:
             ) from None
 
     def _forget_old(self) -> None:
-        for id_ in list(self._shepherds):
+        for id_ in list(self._supervisors):
             if self._jobs.find(id_) is None:
-                self._store.put(make_key(self._shepherds.pop(id_).sweep), None)
+                self._store.put(make_key(self._supervisors.pop(id_).sweep), None)
                 self._store.put(("inputs", b"", id_), None)
                 for number in self._pages.pop(id_, {}):
                     self._store.put(("endings", id_, b"%d" % number), None)
 
-    def _get(self, prefix: str) -> Shepherd:
+    def _get(self, prefix: str) -> SweepSupervisor:
         record = self._jobs.get_own(prefix).record
-        if shepherd := self._shepherds.get(record.id):
-            return shepherd
+        if supervisor := self._supervisors.get(record.id):
+            return supervisor
         detail = f"this node has no record of an --each for job {prefix[:12]}"
         is_lost = record.is_detached and record.command is None and not record.is_fetched
         remedy = "run it again" if is_lost else "see `econode job list`"
@@ -413,14 +413,14 @@ class Sweeps:
             )
 
     def note_fetched(self, prefix: str, done: int) -> SweepShown:
-        shepherd = self._get(prefix)
-        sweep = shepherd.sweep
+        supervisor = self._get(prefix)
+        sweep = supervisor.sweep
         sweep.delivered = min(done, sweep.count)
         self._store.put(make_key(sweep), sweep)
         job = self._jobs.get_own(prefix)
         job.record.is_fetched = True
         self._jobs.save(job)
-        self._update_job(shepherd)
+        self._update_job(supervisor)
         return self.show(prefix)
 
 

@@ -7,7 +7,7 @@ node lists every duty again until it is done.
 from econode.exec.formats.messages import Outcome
 from econode.schemas.sweeps import PlaceDuties, SweepDuties, SweepRun, SweepTurn
 from node.calls.market import replace_unprintable
-from node.exec.buyer.shepherd import Shepherd
+from node.exec.buyer.supervisor import SweepSupervisor
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
 from protocols.exec.sweeps import HOME, Array, SweepRecord
@@ -30,9 +30,9 @@ def make_record(job: bytes, turn: SweepTurn) -> SweepRecord:
     )
 
 
-def apply(shepherd: Shepherd, turn: SweepTurn) -> set[Array]:
+def apply(supervisor: SweepSupervisor, turn: SweepTurn) -> set[Array]:
     """Enter a turn's news into the record, and return the changed arrays. Raises Problem."""
-    sweep = shepherd.sweep
+    sweep = supervisor.sweep
     if not sweep.is_attended:
         raise Problem("invalid-request", "expected an attended sweep, got a detached one")
     new = turn.places[len(sweep.arrays) :]
@@ -46,7 +46,7 @@ def apply(shepherd: Shepherd, turn: SweepTurn) -> set[Array]:
     for place, array in zip(turn.places, sweep.arrays, strict=False):
         array.slots = place.slots
         if array.is_direct:
-            view = shepherd.views[array]
+            view = supervisor.views[array]
             view.is_reachable = view.has_files = True
 
         def is_current(run: SweepRun, array: Array = array) -> bool:
@@ -73,9 +73,9 @@ def apply(shepherd: Shepherd, turn: SweepTurn) -> set[Array]:
     return changed
 
 
-def list_duties(shepherd: Shepherd) -> SweepDuties:
-    sweep = shepherd.sweep
-    placement = shepherd.look()
+def list_duties(supervisor: SweepSupervisor) -> SweepDuties:
+    sweep = supervisor.sweep
+    placement = supervisor.look()
 
     def name_runs(inputs: list[int]) -> tuple[SweepRun, ...]:
         return tuple(SweepRun(index, sweep.compute_run_id(index)) for index in inputs)

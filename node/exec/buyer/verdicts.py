@@ -11,7 +11,7 @@ from node.exec.buyer.bids import Bids
 from node.grants.purse import ASKER
 from node.place import NodeContext
 from node.schemas.peer_ids import read_peer_id
-from node.sharing.blocking import Blocking
+from node.sharing.blocking import AccountBlocks
 from node.tasks.forecasts.seller_records import SellerRecords
 from node.tasks.jobs.service import Jobs
 from protocols.bounded import put_newest
@@ -51,7 +51,7 @@ class CommandVerdicts:
     def _describe(self, seller: bytes) -> SellerStanding:
         owner = self._node.key.public
         if seller not in self._node.own_machines:
-            owner = self._node.services[Blocking].find_guest(seller)
+            owner = self._node.services[AccountBlocks].find_guest(seller)
         record = self._records.read(seller)
         return SellerStanding(
             compute_peer_id(seller), compute_peer_id(owner), record.passed, record.is_suspect

@@ -10,15 +10,15 @@ from pathlib import Path
 
 import typer
 
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from econode.client.plain_transport import PlainTransport
 from econode.exec import session, stages
 from econode.exec.describe.completion import read_consent
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.formats.messages import STDERR, STDOUT
-from econode.exec.link import Link
+from econode.exec.link import NodeLink
 from econode.problem import Problem
 from econode.text.wording import Message
 from node.client.http import HttpClient
@@ -38,11 +38,13 @@ class _QuickClient(HttpClient):
     _transport_class = PlainTransport
 
 
-def _open_caller(home: Path | None) -> Caller:
+def _open_caller(home: Path | None) -> ApiCaller:
     return _QuickClient.connect(find_home(home)).caller
 
 
-def open_link(home: Path | None, display: Display | None = None) -> AbstractContextManager[Link]:
+def open_link(
+    home: Path | None, display: Display | None = None
+) -> AbstractContextManager[NodeLink]:
     return session.open_link(partial(_open_caller, home), display or Display(_print_line))
 
 
@@ -61,7 +63,7 @@ def perform(action: Callable[[Display], int], as_json: bool) -> int:
     return exit_code
 
 
-def read_typed_consent(options: Options) -> Consent:
+def read_typed_consent(options: Options) -> FolderConsent:
     """Raises Problem, or BadParameter for a mistake in a typed path."""
     try:
         return read_consent(options)

@@ -10,12 +10,12 @@ import typer
 
 from econode.exec.describe.options import Options
 from econode.exec.describe.proposals import propose_named
-from econode.exec.describe.variables import Variables, read_terms
+from econode.exec.describe.variables import CommandVariables, read_terms
 from econode.exec.display import Display
 from econode.exec.folders.project import Project
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.folders.sending.surveying import preview_project
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 from econode.exec.pack.dependencies import list_runner_folders
 from econode.exec.pack.question import describe_files
 from econode.exec.path_names import PathNames
@@ -23,7 +23,7 @@ from econode.project.filtering import Omission
 from node.commands.common import make_printable
 
 
-def print_dry_run(options: Options, consent: Consent) -> int:
+def print_dry_run(options: Options, consent: FolderConsent) -> int:
     """List the most that any seller gets without a further question."""
     propose_named(consent, options.argv)
     scopes = [consent.find_scope([seller]) for seller in consent.list_sellers()]
@@ -32,7 +32,9 @@ def print_dry_run(options: Options, consent: Consent) -> int:
         scan, size = preview_project(project, scope)
     show = PathNames(scope.root, scope.working_folder).show
     entries = scan.entries | scan.included
-    lines = [f"goes   {show(x)}" for x in sorted(entries) if entries[x].kind is not Kind.FOLDER]
+    lines = [
+        f"goes   {show(x)}" for x in sorted(entries) if entries[x].kind is not EntryKind.FOLDER
+    ]
     lines += [f"goes   the packages in {show(x)}, as wheels" for x in list_runner_folders(scope)]
     for path, omission in sorted(scan.left.items()):
         is_asked = omission is Omission.SECRET and path in scan.wanted
@@ -48,13 +50,13 @@ def print_dry_run(options: Options, consent: Consent) -> int:
         from node.exec.commands.system_preview import preview_system
 
         lines += preview_system(options, consent, Display(partial(typer.echo, err=True)))
-    files = sum(entry.kind is Kind.FILE for entry in entries.values())
+    files = sum(entry.kind is EntryKind.FILE for entry in entries.values())
     typer.echo("\n".join(map(make_printable, [*lines, f"{describe_files(files, size)} would go"])))
     return 0
 
 
-def _describe_variables(options: Options, consent: Consent) -> Iterator[str]:
-    variables = Variables(read_terms(options, consent), options.argv)
+def _describe_variables(options: Options, consent: FolderConsent) -> Iterator[str]:
+    variables = CommandVariables(read_terms(options, consent), options.argv)
     answers = [variables.read_answers([seller]) for seller in consent.list_sellers()]
     yield from (f"goes   the variable {name}" for name in options.variables)
     for name in variables.named:

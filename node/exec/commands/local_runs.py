@@ -13,17 +13,17 @@ from econode.exec import transfer
 from econode.exec.environments.choosing import choose
 from econode.exec.folders.project import FileChanged
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.judging import Run
-from econode.exec.formats.manifest import Entry
+from econode.exec.folders.receiving.judging import DeliveredRun
+from econode.exec.formats.manifest import ManifestEntry
 from econode.exec.formats.messages import STDERR, STDOUT, Outcome
 from econode.exec.pack.includes import list_cache_variables
 from econode.exec.sweeps.coordinator import LocalWorker, Output, SweepCoordinator
-from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.resume_log import SweepItem
 from econode.exec.sweeps.sweep import PackedSweep, Sweep
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.schemas.sweeps import SweepRun
 from node.exec.commands.own_processes import supervise
-from node.exec.commands.private_copies import PrivateCopy, Snapshot, has_bubblewrap
+from node.exec.commands.private_copies import PrivateCopy, StartingFiles, has_bubblewrap
 
 _STOP_SECONDS = 5.0
 _INHERITED_VARIABLES = (
@@ -72,7 +72,7 @@ class LocalRuns(LocalWorker):
         self._options = packed.sweep.options
         self._display = self._link.display
         self._cleanup = cleanup
-        self._snapshot: Snapshot | None = None
+        self._snapshot: StartingFiles | None = None
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._own_variables = _list_own_variables() | list_cache_variables(self._shipment)
         self._own_variables |= packed.packed_job.variables
@@ -118,7 +118,7 @@ class LocalRuns(LocalWorker):
                 with suppress(subprocess.TimeoutExpired, KeyboardInterrupt):
                     process.wait(max(0.0, deadline_s - time.monotonic()))
 
-    def open_chunks(self, entries: Collection[Entry]) -> transfer.ChunkSource:
+    def open_chunks(self, entries: Collection[ManifestEntry]) -> transfer.ChunkSource:
         originals = self._shipment.open_chunks(entries)
         return self._snapshot.open_chunks(originals) if self._snapshot else originals
 
@@ -128,7 +128,7 @@ class LocalRuns(LocalWorker):
             return slots
         obstacle = "bubblewrap does not work here"
         if has_bubblewrap():
-            snapshot = Snapshot(self._shipment, self._packed.division.common)
+            snapshot = StartingFiles(self._shipment, self._packed.division.common)
             self._cleanup.callback(snapshot.close)
             obstacle = "this disk has no room for a copy"
             if copies := snapshot.count_fitting_copies():
@@ -145,7 +145,7 @@ class LocalRuns(LocalWorker):
         )
         return slots
 
-    def _run(self, item: Item, _: SweepRun, output: Output) -> Outcome:
+    def _run(self, item: SweepItem, _: SweepRun, output: Output) -> Outcome:
         if self._snapshot is None or item in self._packed.home_only:
             return self._execute(item, output)
         copy = self._idle_copies.get()
@@ -154,7 +154,7 @@ class LocalRuns(LocalWorker):
         finally:
             self._idle_copies.put(copy)
 
-    def _run_in_copy(self, copy: PrivateCopy, item: Item, output: Output) -> Outcome:
+    def _run_in_copy(self, copy: PrivateCopy, item: SweepItem, output: Output) -> Outcome:
         own = self._packed.get_own(item).values()
         launcher = copy.prepare(self._packed.get_entries(item), own)
         outcome = self._execute(item, output, launcher)
@@ -163,14 +163,16 @@ class LocalRuns(LocalWorker):
         changes = copy.collect()  # also after a limit, so that the next run finds a clean copy
         if outcome.exit_code is None:
             return outcome
-        run = Run(self._link.short_id, "", True, self._packed.make_baseline(item), str(item.number))
+        run = DeliveredRun(
+            self._link.short_id, "", True, self._packed.make_baseline(item), str(item.number)
+        )
         delivery = Delivery(self._shipment.project, run)
         with self._coordinator.stop_if_undelivered(item):
             delivery.deliver(changes, copy.download)
             delivery.close()
         return self._coordinator.conclude(item, delivery.report, outcome)
 
-    def _execute(self, item: Item, output: Output, launcher: Sequence[str] = ()) -> Outcome:
+    def _execute(self, item: SweepItem, output: Output, launcher: Sequence[str] = ()) -> Outcome:
         argv, variables = self._packed.sweep.fill_command(item)
         variables = {**self._own_variables, **variables, **self._options.variables}
         if launcher and (programs := self._shipment.find_git_programs()):

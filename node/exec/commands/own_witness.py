@@ -18,20 +18,20 @@ from pathlib import Path
 import trio
 
 from econode.agents.calling import RunFailed
-from econode.exec.checks.comparison import Result
-from econode.exec.checks.witnesses import SharedInput, Task, make_output
+from econode.exec.checks.comparison import WitnessResult
+from econode.exec.checks.witnesses import SharedInput, WitnessTask, make_output
 from econode.exec.describe.options import Options
 from econode.exec.environments.choosing import choose
 from econode.exec.folders.chunking import batch_keys
 from econode.exec.folders.receiving.delivery import Delivery
-from econode.exec.folders.receiving.placing import UMASK, Report
+from econode.exec.folders.receiving.placing import UMASK, DeliveryReport
 from econode.exec.formats.container_paths import HOME, is_system_path, is_within
 from econode.exec.formats.messages import STDERR, STDOUT, Outcome
 from econode.exec.pack import includes
 from econode.functions.termination import start_thread
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.text.wording import Text, flag
-from node.agents.work.limits import NO_CPU_LIMIT, Limits
+from node.agents.work.limits import NO_CPU_LIMIT, CallLimits
 from node.exec.folders.checkout import Checkout
 from node.exec.folders.chunk_store import ChunkStore
 from node.exec.folders.surroundings import create_surroundings
@@ -65,7 +65,7 @@ class OwnWitness:
     name = "this machine"
     owner = ""
 
-    def __init__(self, options: Options, task: Task) -> None:
+    def __init__(self, options: Options, task: WitnessTask) -> None:
         self._options = options
         self._task = task
         self._container: Container | None = None
@@ -107,7 +107,7 @@ class OwnWitness:
         if self._container is not None:
             self._container.kill()
 
-    def run(self) -> Result:
+    def run(self) -> WitnessResult:
         folder = Path(tempfile.mkdtemp(dir=self._task.folder))
         output = make_output(self._task.folder)
         entries = {**self._task.common, **(self._task.own or {})}
@@ -130,12 +130,12 @@ class OwnWitness:
         def download(keys: Collection[bytes]) -> Iterator[bytes]:
             return chain.from_iterable(map(store.get, batch_keys(keys)))
 
-        def fetch(delivery: Delivery) -> Report:
+        def fetch(delivery: Delivery) -> DeliveryReport:
             delivery.deliver(changes, download)
             delivery.close()
             return delivery.report
 
-        return Result(outcome, output, changes, download, fetch, release)
+        return WitnessResult(outcome, output, changes, download, fetch, release)
 
     def _make_spec(self, folder: Path, project: Path) -> Spec:
         shipment = self._task.shipment
@@ -164,7 +164,7 @@ class OwnWitness:
         zone, _ = includes.read_time_zone(options.variables.get("TZ", os.environ.get("TZ")))
         variables |= includes.list_cache_variables(shipment) | dict(self._task.packed_job.variables)
         variables |= self._task.variables
-        limits = replace(Limits(), files_max=_OPEN_FILES_MAX, file_bytes_max=_FILE_BYTES_MAX)
+        limits = replace(CallLimits(), files_max=_OPEN_FILES_MAX, file_bytes_max=_FILE_BYTES_MAX)
         return Spec(
             argv=self._task.argv,
             variables={**variables, **options.variables, "TZ": zone},

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from econode.exec.folders.chunking import batch_keys
 from econode.exec.folders.project import LocalChunks
 from econode.exec.folders.sending.shipment import Shipment
-from econode.exec.formats.manifest import Entry, count_bytes, list_keys
+from econode.exec.formats.manifest import ManifestEntry, count_bytes, list_keys
 from econode.exec.formats.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX
 from econode.machine.cache_folder import find_cache
 from econode.project.filtering import Omission
@@ -44,13 +44,13 @@ def has_bubblewrap() -> bool:
     return trial.returncode == 0
 
 
-class Snapshot:
+class StartingFiles:
     """The common files as they were at the job's start, since results may replace them meanwhile.
 
     Large ones are read-only in all runs, and so need no copy. Methods raise OSError or Problem.
     """
 
-    def __init__(self, shipment: Shipment, common: Mapping[bytes, Entry]) -> None:
+    def __init__(self, shipment: Shipment, common: Mapping[bytes, ManifestEntry]) -> None:
         self.shipment = shipment
         large = [x for x in sorted(common) if count_bytes(common[x].recipe) >= SHARED_BYTES_MIN]
         self.large = large[:SHARED_FILES_MAX]
@@ -103,7 +103,7 @@ def _remove_abandoned(parent: Path) -> None:
 class PrivateCopy:
     """The copy in which one slot runs its inputs, one at a time. Raises OSError or Problem."""
 
-    def __init__(self, snapshot: Snapshot, number: int) -> None:
+    def __init__(self, snapshot: StartingFiles, number: int) -> None:
         self._shipment = shipment = snapshot.shipment
         self._snapshot = snapshot
         self._store = ChunkStore(snapshot.folder / f"{number}.store")
@@ -111,9 +111,11 @@ class PrivateCopy:
         left = shipment.scan.left.items()
         environments = [x for x, why in left if why is Omission.ENVIRONMENT and x[:1] != b"/"]
         self._mounted = {*snapshot.large, *environments}
-        self._base: Mapping[bytes, Entry] = {}
+        self._base: Mapping[bytes, ManifestEntry] = {}
 
-    def prepare(self, entries: Mapping[bytes, Entry], own: Collection[Entry]) -> list[str]:
+    def prepare(
+        self, entries: Mapping[bytes, ManifestEntry], own: Collection[ManifestEntry]
+    ) -> list[str]:
         """Fill the copy, with an input's `own` entries. Returns a command's first words."""
         if self._store.count_bytes() > _SLOT_STORE_BYTES:
             self._store.evict(inf, set())
@@ -128,7 +130,7 @@ class PrivateCopy:
             words += ["--ro-bind-try", location, location]
         return [*words, "--chdir", os.fsdecode(self._shipment.scope.working_folder), "--"]
 
-    def collect(self) -> list[Entry]:
+    def collect(self) -> list[ManifestEntry]:
         free_bytes = shutil.disk_usage(self._checkout.folder).free
         recipe = self._checkout.collect(self._base, self._mounted, free_bytes, True)
         if self._checkout.skipped:

@@ -4,16 +4,16 @@ import os
 from collections.abc import Iterator
 
 from econode.exec.describe.options import Options
-from econode.exec.display import Display, Meter
+from econode.exec.display import Display, ProgressMeter
 from econode.exec.environments.choosing import find_program
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.exec.pack.question import describe_files
 from econode.exec.place.system_answers import BASE, OWN_SETTINGS, read_answers
 from econode.exec.system.installations import Installations
-from econode.exec.system.listings import PartCache, Summary
+from econode.exec.system.listings import PartCache, PartSummary
 from econode.exec.system.own_packages import find_libraries
-from econode.exec.system.packages import Packages
-from econode.exec.system.parts import Part, PartKind, list_base_parts
+from econode.exec.system.packages import SystemPackages
+from econode.exec.system.parts import PartKind, SystemFolder, list_base_parts
 from econode.exec.system.settings import choose_settings
 from econode.project.filtering import Omission
 
@@ -29,7 +29,7 @@ _CONTENTS = {
 }
 
 
-def preview_system(options: Options, consent: Consent, display: Display) -> Iterator[str]:
+def preview_system(options: Options, consent: FolderConsent, display: Display) -> Iterator[str]:
     """Nothing unless the system is asked for or agreed, since listing it can take a minute."""
     answers = [read_answers(consent.project, x).by_path for x in consent.list_sellers()]
     agreed = {path for by_path in answers if by_path.get(BASE) for path in by_path if by_path[path]}
@@ -44,7 +44,7 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
         installations.add_program(os.fsencode(program))
     has_own_settings = bool(options.system) or OWN_SETTINGS in agreed
     base = list_base_parts(choose_settings(consent.widest_root, has_own_settings))
-    packages = Packages()
+    packages = SystemPackages()
     for part in (*base, *installations.list_parts()):
         top = os.fsdecode(part.top)
         if not (options.system or part in base or part.name in agreed):
@@ -71,9 +71,11 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
     yield "stays  what /etc holds on credentials, this machine, its users and its network"
 
 
-def _list(part: Part, packages: Packages, display: Display) -> Summary:
+def _list(part: SystemFolder, packages: SystemPackages, display: Display) -> PartSummary:
     cache = PartCache(part)
     verb = f"listing {os.fsdecode(part.top)}, once:"
-    summary = cache.find_current() or cache.renew(packages, lambda x: Meter(display, verb, x).add)
+    summary = cache.find_current() or cache.renew(
+        packages, lambda x: ProgressMeter(display, verb, x).add
+    )
     display.reset_terminal()
     return summary

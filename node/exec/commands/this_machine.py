@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from econode.exec.checks.vote import Witness
-    from econode.exec.checks.witnesses import Task
+    from econode.exec.checks.witnesses import WitnessTask
     from econode.exec.describe.options import Options
     from econode.exec.sweeps.coordinator import LocalWorker, SweepCoordinator
     from econode.exec.sweeps.sweep import PackedSweep, Sweep
@@ -24,7 +24,7 @@ class ThisMachine:
 
         return LocalRuns(packed, coordinator, cleanup)
 
-    def make_witness(self, options: Options, task: Task) -> Witness:
+    def make_witness(self, options: Options, task: WitnessTask) -> Witness:
         from node.exec.commands.own_witness import OwnWitness
 
         return OwnWitness(options, task)

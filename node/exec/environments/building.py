@@ -24,11 +24,11 @@ from econode.exec.environments.description import (
     describe_left_out,
 )
 from econode.exec.formats.container_paths import find_mount_obstacle, is_within
-from econode.exec.formats.system_messages import System
+from econode.exec.formats.system_messages import ListedSystem
 from econode.machine.environments import Lock
 from econode.machine.platforms import GLIBC_MIN, MACHINE, read_glibc
-from econode.project.target import Target
-from node.agents.work.executor import Executor
+from econode.project.target import TargetPlatform
+from node.agents.work.executor import CapabilityExecutor
 from node.agents.work.runners.native import find_native
 from node.exec.environments import conda, prefixes, pythons
 from node.exec.environments.bytecode import Compiler, is_compiled, map_bytecode_names, name_bytecode
@@ -38,7 +38,7 @@ from node.home.config import Config
 from node.home.folder import NATIVE_NAME
 from node.sandbox.containers.spec import SYSTEM_PATH, Grants, Mount, has_program
 from node.sandbox.packages import python_downloads, wheels
-from node.sandbox.packages.environments import Fill, Plan, ReportProgress
+from node.sandbox.packages.environments import BuildPlan, Fill, ReportProgress
 from node.sandbox.packages.interpreters import OWN, Interpreter
 
 MISSING_WHEELS_MAX = 4_096
@@ -70,7 +70,7 @@ class PreparedEnvironment(NamedTuple):
         mounts = [*self.mounts, *tools.mounts]
         return PreparedEnvironment(mounts, variables, self.prefixes + tools.prefixes)
 
-    def move_into(self, system: System) -> PreparedEnvironment:
+    def move_into(self, system: ListedSystem) -> PreparedEnvironment:
         """Use the PATH of a buyer's system, whose folders of programs need no aliases."""
         search_path = os.fsdecode(system.search_path) or SYSTEM_PATH
         path = self.variables.get("PATH", SYSTEM_PATH).replace(SYSTEM_PATH, search_path)
@@ -161,7 +161,7 @@ def _add_aliases(mounts: list[Mount], scripts: Path, environment: Description, p
 class Builder:
     """Builds environments in the cache that functions use too, so that both share one quota."""
 
-    def __init__(self, executor: Executor, home: Path, config: Config) -> None:
+    def __init__(self, executor: CapabilityExecutor, home: Path, config: Config) -> None:
         self._executor = executor
         self._cache = find_native(executor.list_runners()).environments
         self._compiler = Compiler(self._cache)
@@ -189,7 +189,7 @@ class Builder:
             return str(failure)
         return ""
 
-    async def describe_target(self, description: bytes, grants: Grants) -> Target:
+    async def describe_target(self, description: bytes, grants: Grants) -> TargetPlatform:
         """This machine as a buyer with `grants` sees it. `description` has no obstacle."""
         lacking: set[str] = set()
         if description:
@@ -199,7 +199,7 @@ class Builder:
                 lacking = await self._survey.list_lacking(lock, environment.glibc, grants.has_index)
                 lacking.update(self._list_missing(lock, grants.has_index))
         major, minor, *_ = map(int, re.findall(r"\d+", platform.release()))
-        return Target(
+        return TargetPlatform(
             MACHINE,
             read_glibc(),
             bool(grants.gpus),
@@ -292,7 +292,7 @@ class Builder:
         with_credentials = request.with_credentials
         folder_name = request.name_folder(python)
 
-        def plan() -> Plan:
+        def plan() -> BuildPlan:
             parts = conda.plan_downloads(self._cache, environment, with_credentials)
             if lock:
                 unpackers = self._cache.plan_wheels(
@@ -301,9 +301,9 @@ class Builder:
                 for name, unpack in unpackers.items():
                     parts[name] = partial(self._unpack_or_record_missing, name, unpack)
             if environment.conda:
-                return Plan(parts, fill, [name_bytecode(folder_name)])
+                return BuildPlan(parts, fill, [name_bytecode(folder_name)])
             bytecode = map_bytecode_names(lock, with_credentials) if lock else {}
-            return Plan(parts, fill, list(bytecode.values()))
+            return BuildPlan(parts, fill, list(bytecode.values()))
 
         holding = self._cache.hold_folder(folder_name, plan, request.report)
         return await request.stack.enter_async_context(holding)

@@ -18,7 +18,7 @@ from econode.exec.environments.description import (
     decode_variables,
 )
 from econode.machine import package_index
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.exec.environments import compile_tool, conda_tool, download_tool, pythons
 from node.sandbox import folders
 from node.sandbox.containers.container import open_container
@@ -134,7 +134,7 @@ async def _run_contained(
         cores=1,
         memory_bytes=_MEMORY_BYTES,
         disk_bytes=2 * cache.bytes_max,  # packages are unpacked first, and then copied
-        limits=Limits(seconds, seconds, files_max=4_096, file_bytes_max=cache.bytes_max),
+        limits=CallLimits(seconds, seconds, files_max=4_096, file_bytes_max=cache.bytes_max),
         priority=cache.priority,
         reserves=False,
     )

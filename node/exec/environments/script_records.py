@@ -11,13 +11,13 @@ from pathlib import Path
 
 from node.sandbox import folders
 from node.sandbox.containers.mount_points import chown_to_container
-from node.sandbox.containers.spec import Layer
+from node.sandbox.containers.spec import OverlayLayer
 
 _RECORD_BYTES_MAX = 16 << 20
 _SCRIPT = re.compile(rb"^bin/([^/,\r\n]+),", re.MULTILINE)
 
 
-def add_to_layer(layer: Layer) -> None:
+def add_to_layer(layer: OverlayLayer) -> None:
     """Put RECORDs that name both copies into an unused layer. Blocks; raises OSError.
 
     A conda package's code may have written the environment, so no link in it is followed.

@@ -18,15 +18,15 @@ from pathlib import Path
 from econode.exec.folders import chunking
 from econode.exec.folders.chunking import READ_FLAGS, Stamp, make_stamp, write_file
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import Entry, Kind
-from econode.exec.formats.messages import BATCH_BYTES, Piece
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
+from econode.exec.formats.messages import BATCH_BYTES, FilePiece
 from econode.project.filtering import CACHE_NAMES
 from identity.errors import InvalidSchema
 from node.exec.folders.chunk_store import ChunkStore
 from node.problem import Problem
 from node.sandbox import folders
 
-Entries = Mapping[bytes, Entry]
+Entries = Mapping[bytes, ManifestEntry]
 ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
 BYTES_PER_ENTRY = 4_096
 _ANNOUNCED_BYTES_MIN = 256 << 10
@@ -42,12 +42,12 @@ def check_tree(entries: Entries) -> None:
     """Raise InvalidSchema if an entry is a deletion, or its parent folder is not listed."""
     for path, entry in entries.items():
         parent = path.rpartition(b"/")[0]
-        has_parent = not parent or (parent in entries and entries[parent].kind is Kind.FOLDER)
-        if entry.kind is Kind.DELETED or not has_parent:
+        has_parent = not parent or (parent in entries and entries[parent].kind is EntryKind.FOLDER)
+        if entry.kind is EntryKind.DELETED or not has_parent:
             raise InvalidSchema(f"{path[:80]!r} is in no folder of the manifest")
 
 
-def read_chunks(read: ReadChunks, entries: Collection[Entry]) -> Iterator[bytes]:
+def read_chunks(read: ReadChunks, entries: Collection[ManifestEntry]) -> Iterator[bytes]:
     keys = chain.from_iterable(manifest.split_keys(entry.recipe) for entry in entries)
     return chain.from_iterable(map(read, chunking.batch_keys(keys)))
 
@@ -58,7 +58,7 @@ class _Collected:
 
     deletions: int = -1
     """The store's count at that time."""
-    files: dict[bytes, tuple[Stamp, Entry]] = field(default_factory=dict)
+    files: dict[bytes, tuple[Stamp, ManifestEntry]] = field(default_factory=dict)
     recipe: bytes = b""
 
 
@@ -73,7 +73,7 @@ class Checkout:
         self._prefix = os.fsencode(folder) + b"/"
         self._store = store
         self._owner = owner
-        self._entries: dict[bytes, Entry] = {}
+        self._entries: dict[bytes, ManifestEntry] = {}
         self._stamps: dict[bytes, Stamp] = {}
         self.size = 0
         self.skipped = 0
@@ -86,7 +86,7 @@ class Checkout:
     def count_entries(self) -> int:
         return len(self._entries)
 
-    def has(self, entry: Entry) -> bool:
+    def has(self, entry: ManifestEntry) -> bool:
         return self._entries.get(entry.path) == entry
 
     def count_missing_bytes(self, wanted: Entries) -> int:
@@ -122,22 +122,22 @@ class Checkout:
         chunks = read_chunks(read or self._store.get, new)
         for entry in new:
             target = self._prefix + entry.path
-            if entry.kind is Kind.FILE:
+            if entry.kind is EntryKind.FILE:
                 self._stamps[entry.path] = write_file(target, entry, chunks, self._owner)
-            elif entry.kind is Kind.FOLDER:
+            elif entry.kind is EntryKind.FOLDER:
                 self._make_folder(target)
             else:
                 os.symlink(entry.content, target)
         self._entries = dict(wanted)
         self.size = sum(size for _, size, _, _ in self._stamps.values())
 
-    def add_file(self, entry: Entry, content: Iterator[bytes] | Path) -> None:
+    def add_file(self, entry: ManifestEntry, content: Iterator[bytes] | Path) -> None:
         """Write one file before `prepare`, from its chunks or by moving a draft.
 
         It is left out if a folder has its name, or something else has that of a folder above it.
         """
         earlier = self._entries.get(entry.path)
-        if (earlier and earlier.kind is Kind.FOLDER) or not self._make_parent(entry.path):
+        if (earlier and earlier.kind is EntryKind.FOLDER) or not self._make_parent(entry.path):
             return
         if earlier:
             self.size -= manifest.count_bytes(earlier.recipe)
@@ -158,13 +158,13 @@ class Checkout:
     def _make_parent(self, path: bytes) -> bool:
         parent = path.rpartition(b"/")[0]
         if known := self._entries.get(parent):
-            return known.kind is Kind.FOLDER
+            return known.kind is EntryKind.FOLDER
         if not parent:
             if not (self._entries or self.folder.exists()):
                 self._make_folder(self._prefix)
         elif self._make_parent(parent):
             self._make_folder(self._prefix + parent)
-            self._entries[parent] = Entry(parent, Kind.FOLDER)
+            self._entries[parent] = ManifestEntry(parent, EntryKind.FOLDER)
             self.size += BYTES_PER_ENTRY
         else:
             return False
@@ -196,9 +196,9 @@ class Checkout:
         children = len(os.listdir(self._prefix))
         for path, entry in self._entries.items():
             status = os.lstat(target := self._prefix + path)
-            if entry.kind is Kind.FOLDER and stat.S_ISDIR(status.st_mode):
+            if entry.kind is EntryKind.FOLDER and stat.S_ISDIR(status.st_mode):
                 children += len(os.listdir(target))
-            elif entry.kind is Kind.LINK:
+            elif entry.kind is EntryKind.LINK:
                 if os.readlink(target) != entry.content:
                     return False
             elif make_stamp(status) != self._stamps.get(path):
@@ -232,7 +232,7 @@ class Checkout:
         bytes_max: int,
         is_over: bool,
         skips_environments: bool = False,
-        announce: Callable[[list[Piece]], object] | None = None,
+        announce: Callable[[list[FilePiece]], object] | None = None,
     ) -> bytes:
         """Store what differs from `base`, and return the recipe of that manifest.
 
@@ -256,7 +256,7 @@ class Checkout:
             changed = (entry for path, entry in walk.entries.items() if base.get(path) != entry)
             changes = [entry for entry in changed if entry.path not in mount_parents]
             deleted = base.keys() - walk.entries.keys() - set(mounted)
-            changes += [Entry(path, Kind.DELETED) for path in deleted]
+            changes += [ManifestEntry(path, EntryKind.DELETED) for path in deleted]
             recipe, chunks = chunking.cut_bytes(manifest.encode_manifest(changes))
             if walk.unstored_chunks or recipe != self._collected.recipe:
                 self._store.put(walk.unstored_chunks | chunks)
@@ -308,18 +308,18 @@ class _Walk:
         self._mounted = set(mounted)
         self._bytes_left = bytes_max
         self._has_command_ended = is_over
-        self.entries: dict[bytes, Entry] = {}
+        self.entries: dict[bytes, ManifestEntry] = {}
         self.stamps: dict[bytes, Stamp] = {}
         self.to_remove: list[bytes] = []
         self.skipped = 0
         self.unstored_chunks: dict[bytes, bytes] = {}
         self._unstored_bytes = 0
-        self.earlier: dict[bytes, tuple[Stamp, Entry]] = {}
-        self.settled: dict[bytes, tuple[Stamp, Entry]] = {}
+        self.earlier: dict[bytes, tuple[Stamp, ManifestEntry]] = {}
+        self.settled: dict[bytes, tuple[Stamp, ManifestEntry]] = {}
         """The files that the last pass has read, and those that the next one need not read."""
         self.given: Entries | None = None
         """If set, folders of installed packages count only if they are among these."""
-        self.announce: Callable[[list[Piece]], object] | None = None
+        self.announce: Callable[[list[FilePiece]], object] | None = None
         self._unannounced: dict[bytes, list[bytes]] = {}
         """The keys of each large file that were read since chunks were last stored."""
 
@@ -350,11 +350,13 @@ class _Walk:
             self.to_remove.append(path)
             self.skipped += 1
         elif stat.S_ISDIR(status.st_mode):
-            self.entries[path] = Entry(path, Kind.FOLDER)
+            self.entries[path] = ManifestEntry(path, EntryKind.FOLDER)
             with self.unlock(folder, name, status, _TO_LIST):
                 self.visit_folder(folder, name, path + b"/")
         elif stat.S_ISLNK(status.st_mode):
-            self.entries[path] = Entry(path, Kind.LINK, os.readlink(name, dir_fd=folder))
+            self.entries[path] = ManifestEntry(
+                path, EntryKind.LINK, os.readlink(name, dir_fd=folder)
+            )
         elif stat.S_ISREG(status.st_mode):
             self._visit_file(folder, name, path, status)
         else:
@@ -400,7 +402,9 @@ class _Walk:
             os.close(descriptor)
         recipe = b"".join(keys)
         modified_ns = min(max(0, status.st_mtime_ns), (1 << 63) - 1)
-        self.entries[path] = Entry(path, Kind.FILE, recipe, status.st_mode & 0o777, modified_ns)
+        self.entries[path] = ManifestEntry(
+            path, EntryKind.FILE, recipe, status.st_mode & 0o777, modified_ns
+        )
         self.stamps[path] = make_stamp(status)
         if time.time_ns() > status.st_ctime_ns + _SETTLED_NS:
             self.settled[path] = self.stamps[path], self.entries[path]
@@ -413,5 +417,5 @@ class _Walk:
             self.unstored_chunks = {}
             self._unstored_bytes = 0
             if self.announce is not None and self._unannounced:
-                self.announce([Piece(x, b"".join(y)) for x, y in self._unannounced.items()])
+                self.announce([FilePiece(x, b"".join(y)) for x, y in self._unannounced.items()])
             self._unannounced = {}

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any
 
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import Entry, make_key, split_keys
+from econode.exec.formats.manifest import ManifestEntry, make_key, split_keys
 from econode.exec.formats.messages import Lacking
 from econode.machine.databases import Format, NewerFormat, open_database
 from identity.errors import InvalidBytes
-from node.exec.folders.pack_files import PackFiles, Place
+from node.exec.folders.pack_files import PackFiles, PackPosition
 
 _FORMAT = Format(
     version=2,
@@ -160,7 +160,7 @@ class ChunkStore:
         with self._lock:  # an eviction moves chunks
             rows = list(self._select("key, pack, offset, checksum", "packed", keys))
             sizes = [manifest.count_bytes(row[0]) for row in rows]
-            chunks = self._packs.read([Place(*row[1:]) for row in rows], sizes)
+            chunks = self._packs.read([PackPosition(*row[1:]) for row in rows], sizes)
         return {row[0]: chunk for row, chunk in zip(rows, chunks, strict=True) if chunk}
 
     def _read_or_drop(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
@@ -206,7 +206,7 @@ class ChunkStore:
                     self.sync()
                 self._packs.remove([pack])
 
-    def read_manifest(self, recipe: bytes) -> list[Entry]:
+    def read_manifest(self, recipe: bytes) -> list[ManifestEntry]:
         """Decode the manifest whose chunks' keys `recipe` lists. May raise InvalidBytes."""
         manifest.check_size(recipe)
         return manifest.decode_manifest(b"".join(self.get(split_keys(recipe))))
@@ -221,7 +221,7 @@ class ChunkStore:
             db.executemany("DELETE FROM manifests WHERE recipe = ?", ((x,) for x in recipes))
 
     def list_lacking(
-        self, recipe: bytes, read_manifest: Callable[[bytes], list[Entry]] | None = None
+        self, recipe: bytes, read_manifest: Callable[[bytes], list[ManifestEntry]] | None = None
     ) -> tuple[Lacking, int]:
         """The missing chunks, and their size: the manifest's until it is whole, then the files'."""
         if (whole := self._last_whole) and whole[:2] == (recipe, self.deletions):

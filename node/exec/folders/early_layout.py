@@ -9,7 +9,13 @@ from itertools import compress, groupby
 from pathlib import Path
 
 from econode.exec.folders.chunking import batch_keys
-from econode.exec.formats.manifest import ENTRIES_MAX, KEY_BYTES, Entry, count_bytes, split_keys
+from econode.exec.formats.manifest import (
+    ENTRIES_MAX,
+    KEY_BYTES,
+    ManifestEntry,
+    count_bytes,
+    split_keys,
+)
 from node.exec.folders.checkout import BYTES_PER_ENTRY, Checkout
 from node.exec.folders.chunk_store import ChunkStore
 
@@ -30,12 +36,12 @@ class EarlyLayout:
         self.path = path
         self._store = store
         self._draft = draft
-        self._awaited = deque[tuple[Entry, bytes]]()
+        self._awaited = deque[tuple[ManifestEntry, bytes]]()
         self._drafted_keys = self._memory_bytes = 0
         self.reserved_bytes = 0
         """The room that the awaited files will take, and the draft."""
 
-    def expect(self, checkout: Checkout, entries: Iterable[Entry], bytes_max: int) -> None:
+    def expect(self, checkout: Checkout, entries: Iterable[ManifestEntry], bytes_max: int) -> None:
         """Await the first of these files that the checkout lacks, as far as they fit."""
         for entry in entries:
             if entry.recipe and not checkout.has(entry):
@@ -63,7 +69,7 @@ class EarlyLayout:
             if lacking or not self._awaited:
                 return
 
-    def _write(self, checkout: Checkout, entry: Entry, chunks: list[bytes]) -> None:
+    def _write(self, checkout: Checkout, entry: ManifestEntry, chunks: list[bytes]) -> None:
         if checkout.count_entries() >= ENTRIES_MAX:
             raise OSError(0, "the folder has more files than any project")
         count = len(entry.content) // KEY_BYTES
@@ -84,10 +90,10 @@ class EarlyLayout:
         self._draft.unlink(missing_ok=True)
 
 
-def _measure(entry: Entry) -> int:
+def _measure(entry: ManifestEntry) -> int:
     """Each folder above the file may be new, too."""
     return count_bytes(entry.content) + BYTES_PER_ENTRY * (1 + entry.path.count(b"/"))
 
 
-def _measure_memory(entry: Entry) -> int:
+def _measure_memory(entry: ManifestEntry) -> int:
     return len(entry.path) + _MEMORY_BYTES_PER_KEY * (1 + len(entry.content) // KEY_BYTES)

@@ -12,14 +12,14 @@ from dataclasses import dataclass, field
 from functools import cache, partial
 from pathlib import Path
 
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 
 
 @dataclass
 class Writing:
     """How to write edits. The `blocked` ones are left out, such as those in a read-only folder."""
 
-    edits: list[Entry] = field(default_factory=list)
+    edits: list[ManifestEntry] = field(default_factory=list)
     blocked: list[bytes] = field(default_factory=list)
     removed: set[bytes] = field(default_factory=set)
     """The paths that must go first. None lies behind a link."""
@@ -54,7 +54,9 @@ def _can_empty(folder: Path, path: bytes) -> bool:
     return False
 
 
-def plan_writing(folder: Path, edits: Iterable[Entry], mounted: Collection[bytes]) -> Writing:
+def plan_writing(
+    folder: Path, edits: Iterable[ManifestEntry], mounted: Collection[bytes]
+) -> Writing:
     """Blocks. The `mounted` paths and their folders cannot be removed."""
     read = cache(partial(_read_status, folder))
     fixed = {*mounted, *(parent for path in mounted for parent in list_parents(path))}
@@ -70,10 +72,10 @@ def plan_writing(folder: Path, edits: Iterable[Entry], mounted: Collection[bytes
         # `place` is now the first path that must change, and the last of `modes` is its folder's.
         is_reached = place == edit.path
         is_folder = status is not None and stat.S_ISDIR(status.st_mode)
-        if edit.kind is Kind.DELETED:
+        if edit.kind is EntryKind.DELETED:
             is_done = not (is_reached and status)
         else:
-            is_done = edit.kind is Kind.FOLDER and is_folder
+            is_done = edit.kind is EntryKind.FOLDER and is_folder
         is_open = bool(modes) and all(mode & stat.S_IXUSR for mode in modes.values())
         may_change = is_open and modes[max(modes)] & stat.S_IWUSR and place not in fixed
         # A folder goes whole or not at all, since the buyer keeps its results only if it has gone.
@@ -86,25 +88,25 @@ def plan_writing(folder: Path, edits: Iterable[Entry], mounted: Collection[bytes
         writing.folder_modes |= modes
         if is_done and status and is_folder:
             writing.folder_modes[place] = status.st_mode & 0o777
-        if not is_done and (status or (is_reached and edit.kind is not Kind.FOLDER)):
+        if not is_done and (status or (is_reached and edit.kind is not EntryKind.FOLDER)):
             writing.removed.add(place)
     return writing
 
 
-def keep_modes(copy: Path, writing: Writing, entries: Mapping[bytes, Entry]) -> None:
+def keep_modes(copy: Path, writing: Writing, entries: Mapping[bytes, ManifestEntry]) -> None:
     """Give the folders of a `copy` with these `entries` the present modes. Raises OSError."""
     for path, mode in writing.folder_modes.items():
-        if not path or (path in entries and entries[path].kind is Kind.FOLDER):
+        if not path or (path in entries and entries[path].kind is EntryKind.FOLDER):
             (copy / os.fsdecode(path)).chmod(mode | stat.S_IRUSR | stat.S_IXUSR)
 
 
-def list_unwritten(folder: Path, copy: Path, edits: Iterable[Entry]) -> list[bytes]:
+def list_unwritten(folder: Path, copy: Path, edits: Iterable[ManifestEntry]) -> list[bytes]:
     """The edits for which `folder` differs from the `copy` that was written over it. Blocks."""
 
-    def describe(top: Path, entry: Entry) -> tuple[int, ...]:
+    def describe(top: Path, entry: ManifestEntry) -> tuple[int, ...]:
         if (status := _read_status(top, entry.path)) is None:
             return ()
         facts = stat.S_IFMT(status.st_mode), status.st_size, status.st_mtime_ns
-        return facts[: {Kind.FILE: 3, Kind.LINK: 2}.get(entry.kind, 1)]
+        return facts[: {EntryKind.FILE: 3, EntryKind.LINK: 2}.get(entry.kind, 1)]
 
     return [edit.path for edit in edits if describe(folder, edit) != describe(copy, edit)]

@@ -19,7 +19,7 @@ PACK_BYTES = 32 << 20
 """Deleting one chunk rewrites the rest of its pack, so packs stay about this small."""
 
 
-class Place(NamedTuple):
+class PackPosition(NamedTuple):
     pack: str
     offset: int
     checksum: int
@@ -41,7 +41,7 @@ class PackFiles:
             return {entry.name: entry.stat().st_size for entry in entries}
         return {}
 
-    def append(self, chunks: Sequence[bytes]) -> list[Place]:
+    def append(self, chunks: Sequence[bytes]) -> list[PackPosition]:
         """Add the chunks to one pack. A failure leaves none of them."""
         self._folder.mkdir(exist_ok=True)
         pack = self._open_pack or secrets.token_hex(8)
@@ -57,9 +57,9 @@ class PackFiles:
             raise
         self._open_pack = pack if end < PACK_BYTES else ""
         self.total_bytes += end - offsets[0]
-        return [Place(pack, x, zlib.crc32(y)) for x, y in zip(offsets, chunks, strict=True)]
+        return [PackPosition(pack, x, zlib.crc32(y)) for x, y in zip(offsets, chunks, strict=True)]
 
-    def read(self, places: Sequence[Place], sizes: Sequence[int]) -> list[bytes | None]:
+    def read(self, places: Sequence[PackPosition], sizes: Sequence[int]) -> list[bytes | None]:
         """None stands for a chunk that is damaged or gone."""
         descriptors: dict[str, int] = {}
         chunks: list[bytes | None] = [None] * len(places)

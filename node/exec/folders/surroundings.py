@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from econode.exec.folders import chunking
 from econode.exec.formats import manifest
 from econode.exec.formats.container_paths import HOME, find_mount_obstacle
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.exec.formats.messages import (
     LEFTOVER_BYTES_MAX,
     LEFTOVER_FILES_MAX,
@@ -90,7 +90,7 @@ def collect_leftovers(folder: Path, project: bytes, store: ChunkStore) -> Leftov
 class _Collector:
     def __init__(self, store: ChunkStore) -> None:
         self._store = store
-        self._entries: dict[bytes, Entry] = {}
+        self._entries: dict[bytes, ManifestEntry] = {}
         self._bytes_left = LEFTOVER_BYTES_MAX
         self.discarded: list[bytes] = []
         self.lost: list[bytes] = []
@@ -118,7 +118,7 @@ class _Collector:
             self._bytes_left -= status.st_size
             modified_ns = min(max(0, status.st_mtime_ns), (1 << 63) - 1)
             recipe = self._store_file(file, status.st_size)
-            self._entries[path] = Entry(path, Kind.FILE, recipe, 0o644, modified_ns)
+            self._entries[path] = ManifestEntry(path, EntryKind.FILE, recipe, 0o644, modified_ns)
         return is_whole
 
     def _store_file(self, location: bytes, size: int) -> bytes:

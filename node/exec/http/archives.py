@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from econode.exec.folders.chunking import cut_stream
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import KEY_BYTES, Entry, Kind, count_bytes, make_key
+from econode.exec.formats.manifest import KEY_BYTES, EntryKind, ManifestEntry, count_bytes, make_key
 from identity.errors import InvalidBytes
 from node.problem import Problem
 
@@ -45,7 +45,7 @@ class UploadedFolder:
     def __init__(
         self, archive: BinaryIO | None, texts: Mapping[str, str], deleted: Iterable[str] = ()
     ) -> None:
-        self._entries: dict[bytes, Entry] = {}
+        self._entries: dict[bytes, ManifestEntry] = {}
         self._locations: dict[bytes, tuple[BinaryIO, int]] = {}
         if archive is not None:
             try:
@@ -61,11 +61,11 @@ class UploadedFolder:
                 remedy = "make it by `tar -cf`, without -z"
                 raise Problem("invalid-request", detail, where="archive", remedy=remedy) from None
         for path in map(read_path, deleted):
-            self._entries.setdefault(path, Entry(path, Kind.DELETED))
+            self._entries.setdefault(path, ManifestEntry(path, EntryKind.DELETED))
         for name, text in texts.items():
             content = text.encode()
             recipe = self._add_content(io.BytesIO(content), 0, len(content))
-            self._add(Entry(read_path(name), Kind.FILE, recipe, 0o644, time.time_ns()))
+            self._add(ManifestEntry(read_path(name), EntryKind.FILE, recipe, 0o644, time.time_ns()))
         try:
             self.entries = manifest.decode_manifest(
                 manifest.encode_manifest(self._entries.values())
@@ -87,12 +87,12 @@ class UploadedFolder:
         if archive.read(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE):
             raise ValueError("it is damaged or cut off")
 
-    def _make_entry(self, archive: BinaryIO, member: tarfile.TarInfo) -> Entry:
+    def _make_entry(self, archive: BinaryIO, member: tarfile.TarInfo) -> ManifestEntry:
         path = read_path(member.name)
         if member.isdir():
-            return Entry(path, Kind.FOLDER)
+            return ManifestEntry(path, EntryKind.FOLDER)
         if member.issym():
-            return Entry(path, Kind.LINK, os.fsencode(member.linkname))
+            return ManifestEntry(path, EntryKind.LINK, os.fsencode(member.linkname))
         if member.islnk() and (original := self._entries.get(read_path(member.linkname))):
             return replace(original, path=path)
         if member.issparse():
@@ -104,7 +104,7 @@ class UploadedFolder:
             raise Problem("invalid-request", detail, where="archive", remedy="leave it out")
         recipe = self._add_content(archive, member.offset_data, member.size)
         modified_ns = int(min(max(member.mtime, 0), _SECONDS_MAX) * _NS)
-        return Entry(path, Kind.FILE, recipe, member.mode & 0o777 | 0o600, modified_ns)
+        return ManifestEntry(path, EntryKind.FILE, recipe, member.mode & 0o777 | 0o600, modified_ns)
 
     def _add_content(self, file: BinaryIO, offset: int, size: int) -> bytes:
         file.seek(offset)
@@ -115,10 +115,10 @@ class UploadedFolder:
             offset += len(chunk)
         return b"".join(keys)
 
-    def _add(self, entry: Entry) -> None:
+    def _add(self, entry: ManifestEntry) -> None:
         self._entries[entry.path] = entry
         for parent in manifest.list_parents(entry.path):
-            self._entries.setdefault(parent, Entry(parent, Kind.FOLDER))
+            self._entries.setdefault(parent, ManifestEntry(parent, EntryKind.FOLDER))
 
     def read(self, keys: Sequence[bytes]) -> list[bytes]:
         chunks = []
@@ -146,7 +146,7 @@ def read_path(name: str) -> bytes:
     return path
 
 
-def write_archive(files: Iterable[Entry], chunks: Iterator[bytes]) -> Iterator[bytes]:
+def write_archive(files: Iterable[ManifestEntry], chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Yield a tar archive in pieces. The seller is not trusted, so no file is executable."""
     pending = bytearray()
     for entry in files:

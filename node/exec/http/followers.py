@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import msgspec
 
-from econode.exec.folders.baseline import Terms
+from econode.exec.folders.baseline import JobCircumstances
 from econode.exec.folders.travelling import TravelFacts
 from econode.exec.formats.messages import OFFSET_PAST_LOG_END, Poll, Progress
 from econode.exec.formats.queue_messages import PREDECESSORS_MAX
@@ -21,9 +21,9 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 
-_NO_FACTS = TravelFacts(Terms(), set(), set(), FolderFacts({}, set(), set(), set()), {})
+_NO_FACTS = TravelFacts(JobCircumstances(), set(), set(), FolderFacts({}, set(), set(), set()), {})
 
 
 class UploadedChains:
@@ -33,7 +33,7 @@ class UploadedChains:
         self._node = node
         self._jobs = node.services[Jobs]
 
-    async def find_seller(self, prefix: str, follower: Job, path: bytes) -> str:
+    async def find_seller(self, prefix: str, follower: TrackedJob, path: bytes) -> str:
         """The seller that has the results of a job, and of all jobs before that."""
         seller = ""
         for job in self._list_chain(prefix):
@@ -59,7 +59,7 @@ class UploadedChains:
                 raise _refuse(detail, "upload them with the order, and leave out `after`")
         return seller
 
-    async def link(self, follower: Job, prefix: str) -> None:
+    async def link(self, follower: TrackedJob, prefix: str) -> None:
         """Tell a bought follower what it waits for."""
         try:
             predecessors = tuple(job.record.id.hex() for job in self._list_chain(prefix))
@@ -70,7 +70,7 @@ class UploadedChains:
                 await self._jobs.cancel(follower.record.id.hex())
             raise
 
-    def _list_chain(self, prefix: str) -> list[Job]:
+    def _list_chain(self, prefix: str) -> list[TrackedJob]:
         """A job and those that it follows, the oldest first."""
         jobs = [self._jobs.get_own(prefix)]
         while earlier := jobs[-1].record.after:

@@ -8,7 +8,7 @@ import trio
 
 from econode.exec import transfer
 from econode.exec.formats import manifest, messages
-from econode.exec.formats.manifest import Entry, Kind, count_bytes
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes
 from econode.exec.formats.messages import (
     OFFSET_PAST_LOG_END,
     STDOUT,
@@ -43,11 +43,11 @@ _POLL_SECONDS = 0.1
 _PAGE_ENDS_KEPT = 10_000
 Unfinished = dict[int, bytes]
 """The first bytes of a character that has not been read whole, by stream."""
-_KINDS: dict[Kind, Literal["file", "folder", "link", "deleted"]] = {
-    Kind.FILE: "file",
-    Kind.FOLDER: "folder",
-    Kind.LINK: "link",
-    Kind.DELETED: "deleted",
+_KINDS: dict[EntryKind, Literal["file", "folder", "link", "deleted"]] = {
+    EntryKind.FILE: "file",
+    EntryKind.FOLDER: "folder",
+    EntryKind.LINK: "link",
+    EntryKind.DELETED: "deleted",
 }
 
 
@@ -117,14 +117,14 @@ class CommandResults:
                 await trio.sleep(_POLL_SECONDS)
         return (await self._jobs.show(prefix)).reason
 
-    async def _download_manifest(self, seller: AskedSeller, recipe: bytes) -> list[Entry]:
+    async def _download_manifest(self, seller: AskedSeller, recipe: bytes) -> list[ManifestEntry]:
         return await trio.to_thread.run_sync(
             transfer.download_manifest, seller, recipe, limiter=self._threads
         )
 
     async def _download_changes(
         self, seller: AskedSeller, command: JobCommand
-    ) -> tuple[list[Entry], Outcome | None]:
+    ) -> tuple[list[ManifestEntry], Outcome | None]:
         outcome = (await poll_paid(seller, command, OFFSET_PAST_LOG_END)).outcome
         recipe = outcome.changes if outcome else None
         if recipe is None:
@@ -147,7 +147,7 @@ class CommandResults:
         """The changed files as a tar archive: all, or those at or below `path`."""
         seller, command = self.find(prefix)
         entries, outcome = await self._download_changes(seller, command)
-        files = [entry for entry in entries if entry.kind is Kind.FILE]
+        files = [entry for entry in entries if entry.kind is EntryKind.FILE]
         if path is not None:
             top = path.encode().rstrip(b"/") + b"/"
             if not (files := [file for file in files if (file.path + b"/").startswith(top)]):
@@ -204,7 +204,7 @@ def decode_log(
     return tuple(pieces), unfinished
 
 
-def _describe(entry: Entry) -> ChangedPath:
-    target = entry.content.decode(errors="replace") if entry.kind is Kind.LINK else ""
+def _describe(entry: ManifestEntry) -> ChangedPath:
+    target = entry.content.decode(errors="replace") if entry.kind is EntryKind.LINK else ""
     path = entry.path.decode(errors="replace")
     return ChangedPath(path, _KINDS[entry.kind], count_bytes(entry.recipe), target)

@@ -20,7 +20,7 @@ from econode.exec.describe.packages import solve_tools
 from econode.exec.environments.conda.program_packages import explain_missing, suggest_option
 from econode.exec.formats.messages import (
     OFFSET_PAST_LOG_END,
-    WARE,
+    PRODUCT,
     Done,
     Poll,
     Probe,
@@ -31,29 +31,29 @@ from econode.exec.formats.steps import WORKSPACE_ARGV
 from econode.exec.link import SellerFailed
 from econode.exec.pack.environment import Environment
 from econode.exec.pack.includes import read_time_zone, read_zone_rule
-from econode.exec.place.auction import Ranking, Ties
+from econode.exec.place.auction import RankedBids, Ties
 from econode.exec.place.refusals import explain_no_seller
 from econode.exec.place.vetting import read_target, vet_seller
-from econode.exec.run.orders import Site, Zone, count_cores_to_buy, make_order
+from econode.exec.run.orders import CommandSite, Zone, count_cores_to_buy, make_order
 from econode.exec.run.remote_command import encode_purchase
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import NAME_CHARS_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
 from econode.text.json_text import name_command
 from node.calls.buyer import Buyer
 from node.exec.buyer.asked_seller import AskedSeller
-from node.exec.buyer.bids import Bids, Wish
+from node.exec.buyer.bids import BidRequest, Bids
 from node.exec.buyer.purchases import CommandPurchases
 from node.exec.http.archives import UploadedFolder
 from node.exec.http.followers import UploadedChains
 from node.exec.schemas import StepOrder, UploadedCommand
-from node.functions.purchases import Purchase
+from node.functions.purchases import PackPurchase
 from node.grants.purse import ASKER
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.services.files import Files
 from node.services.once import ASKED
 from node.tasks.jobs.service import Jobs
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 
 UPLOADS_FOLDER = "/econode-uploads/"
 """Where uploaded projects lie in their containers."""
@@ -97,7 +97,7 @@ class CommandOrders:
         await self._jobs.flush()
         return await self._jobs.show(job.record.id.hex())
 
-    def _note_failure(self, job: Job, error: BaseException) -> None:
+    def _note_failure(self, job: TrackedJob, error: BaseException) -> None:
         detail = "its request was interrupted"
         if isinstance(error, Problem):
             detail = word_problem(Interface.HTTP, error).detail
@@ -119,7 +119,7 @@ class CommandOrders:
             UploadedFolder, archive, order.files, deleted, limiter=self._threads
         )
 
-    async def _open_job(self, order: UploadedCommand, options: Options) -> Job:
+    async def _open_job(self, order: UploadedCommand, options: Options) -> TrackedJob:
         """A request that is repeated under its idempotency key gets its first job."""
         key = asked.key if (asked := ASKED.get()) else secrets.token_hex()
         # Omitted options do not count, so that a new one leaves the digests of old requests alone.
@@ -129,31 +129,33 @@ class CommandOrders:
         await self._jobs.open(JobOrder(attempt, name, "exec", total=1, budget=options.budget))
         return self._jobs.get_run(attempt)
 
-    def _has_begun(self, job: Job) -> bool:
-        runs = self._node.services[Buyer].deals.runs.records.values()
+    def _has_begun(self, job: TrackedJob) -> bool:
+        runs = self._node.services[Buyer].suppliers.runs.records.values()
         return bool(job.record.machines) or any(run.job == job.record.id for run in runs)
 
-    async def _place(self, options: Options, path: bytes, job: Job, folder: UploadedFolder) -> None:
+    async def _place(
+        self, options: Options, path: bytes, job: TrackedJob, folder: UploadedFolder
+    ) -> None:
         seller, bid, terms, tools = await self._choose_seller(options, path, job)
         recipe = await trio.to_thread.run_sync(
             transfer.upload, seller, folder.entries, lambda _: folder, None, limiter=self._threads
         )
-        site = Site(path, Environment(tools=tools), _choose_zone(options.variables))
+        site = CommandSite(path, Environment(tools=tools), _choose_zone(options.variables))
         fields = {"manifests": (recipe,), "follows": bool(options.after), "is_detached": True}
         order = make_order(options, job.record.id, bid, terms, site, options.argv, {}, **fields)
         cores = count_cores_to_buy(options, bid)
         data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)
         run = secrets.token_bytes(16)
         attempt = job.record.order.run
-        purchase = Purchase(attempt, WARE, seller.key, data, 0, run, limit_ms, is_kept=True)
+        purchase = PackPurchase(attempt, PRODUCT, seller.key, data, 0, run, limit_ms, is_kept=True)
         await self.buy_detached(purchase, seller)
 
     async def _choose_seller(
-        self, options: Options, path: bytes, job: Job
+        self, options: Options, path: bytes, job: TrackedJob
     ) -> tuple[AskedSeller, CommandBid, Done, bytes]:
         """The best seller that can run the command: its bid, its terms, and its tools."""
         bids = self._node.services[Bids]
-        wish = Wish(options.cores or 1, False, job.record.order.name, path.decode())
+        wish = BidRequest(options.cores or 1, False, job.record.order.name, path.decode())
         found = await (
             bids.collect_named(options.on, wish) if options.on else bids.collect(None, wish)
         )
@@ -161,7 +163,7 @@ class CommandOrders:
             await self._links.find_seller(options.after[0], job, path) if options.after else ""
         )
         problems: list[Problem] = []
-        for bid in Ranking(options, found, Ties()).bids:
+        for bid in RankedBids(options, found, Ties()).bids:
             seller = AskedSeller(self._purchases, job, bid.peer)
             if only_seller not in ("", bid.peer):
                 problems.append(seller.make_problem("it lacks the files of the job before it"))
@@ -193,7 +195,7 @@ class CommandOrders:
         solve = partial(solve_tools, options.tools, target)
         return terms, await trio.to_thread.run_sync(solve, limiter=self._threads)
 
-    async def buy_detached(self, purchase: Purchase, seller: AskedSeller) -> None:
+    async def buy_detached(self, purchase: PackPurchase, seller: AskedSeller) -> None:
         """Attend a purchase until its seller has it. `CommandPurchases` then waits for its end."""
 
         async def await_arrival() -> None:

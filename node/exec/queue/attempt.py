@@ -10,19 +10,19 @@ import trio
 
 from crdt.facts.resources import Needs
 from crdt.facts.tasks import TaskTerms
-from econode.exec.formats.messages import TERM_SECONDS, TIMED_OUT, WARE, Outcome
+from econode.exec.formats.messages import PRODUCT, TERM_SECONDS, TIMED_OUT, Outcome
 from econode.exec.formats.states import RunState
 from econode.machine.machine_size import count_cores
 from econode.text.quantities import render_duration
 from node.agents.work.context import RunContext
-from node.agents.work.executor import Executor
+from node.agents.work.executor import CapabilityExecutor
 from node.agents.work.guests import Visit
 from node.calls.sold_upkeep import FROZEN_SECONDS_MIN
 from node.exec.queue.hosted import HostedRun
-from node.machine.turn import Turn
+from node.machine.turn import PackTurns
 from node.sandbox.containers.container import Container
 from protocols.exec.series import extend_usage
-from protocols.sharing.queue import Claim, Obstacle
+from protocols.sharing.queue import QueueObstacle, ResourceClaim
 
 _MEASURE_SECONDS = 3.0
 _SAMPLE_MS_MIN = 500
@@ -44,15 +44,17 @@ class Stop:
 class Attempt:
     """The runner sets `time_limit_s`, and runs the processes inside `control`."""
 
-    def __init__(self, run: HostedRun, claim: Claim, executor: Executor) -> None:
+    def __init__(self, run: HostedRun, claim: ResourceClaim, executor: CapabilityExecutor) -> None:
         self.run = run
         self.claim = claim
         self._executor = executor
-        self.turn = Turn(math.inf)
+        self.turn = PackTurns(math.inf)
         self.turn.may_freeze = True
         self.turn.set_frozen(_NO_CORES, True)
         terms = TaskTerms(needs=Needs(*claim.needs))
-        self.visit = Visit(RunContext(run.buyer, terms, turn=self.turn), WARE, is_repeatable=False)
+        self.visit = Visit(
+            RunContext(run.buyer, terms, turn=self.turn), PRODUCT, is_repeatable=False
+        )
         self.time_limit_s = math.inf
         self.is_own_time_limit = False
         self.has_fault = False
@@ -142,7 +144,7 @@ class Attempt:
         if not (self._is_supervised and self.turn.is_frozen):
             return ""
         if self.run.state is RunState.PREPARING:
-            return self._executor.guests.absence or Obstacle.CORES.value
+            return self._executor.guests.absence or QueueObstacle.CORES.value
         if self._lacking_file:
             return (
                 f"it is frozen at no cost, and waits for {self._lacking_file} from your machine;"

@@ -9,19 +9,19 @@ from math import inf
 
 import trio
 
-from econode.exec.formats.messages import WARE
+from econode.exec.formats.messages import PRODUCT
 from node.calls.buyer import Buyer
 from node.calls.exchanges import BoughtRun
 from node.calls.prepayments import ORDER_SECONDS_MAX, Prepayments
 from node.calls.totals import Totals
 from node.exec.queue.store import RunStore
-from node.home.config_calls import Calls
+from node.home.config_calls import CallsConfig
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, round_up
 from protocols.calls.reserves import RENEW_MS
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 COVERED_MS = 7 * 86_400_000
 _PAUSE_SECONDS = 60.0
@@ -38,7 +38,7 @@ class RunCover:
         self._prepayments = node.services[Prepayments]
         self._totals = node.services[Totals]
         self._store = node.services[RunStore]
-        self._is_limit_lowered = node.config.calls.prepaid_max < Calls().prepaid_max
+        self._is_limit_lowered = node.config.calls.prepaid_max < CallsConfig().prepaid_max
         """The default of `prepaid_max` is meant for calls, and would last for two hours."""
         self._funded_at: dict[bytes, float] = {}
         self._nursery: trio.Nursery | None = None
@@ -72,7 +72,7 @@ class RunCover:
         runs = self._list_runs()[seller]
         if not (rate := self._sum_rates(seller, runs)):
             return None
-        tab = self._buyer.deals.get(seller).tab
+        tab = self._buyer.suppliers.get(seller).tab
         available = max(0, tab.unspent_micro) + tab.credit
         if available >= self._sum_prices(runs, inf):
             return None
@@ -84,13 +84,13 @@ class RunCover:
 
     def _list_runs(self) -> defaultdict[bytes, list[BoughtRun]]:
         by_seller = defaultdict[bytes, list[BoughtRun]](list)
-        for run in self._buyer.deals.runs.records.values():
-            if run.capability == WARE and run.rates.per_output:
+        for run in self._buyer.suppliers.runs.records.values():
+            if run.capability == PRODUCT and run.rates.per_output:
                 by_seller[run.seller].append(run)
         return by_seller
 
-    def _find_record(self, seller: bytes) -> SellerRecord | None:
-        market = self._buyer.markets.get(WARE)
+    def _find_record(self, seller: bytes) -> CallExperience | None:
+        market = self._buyer.markets.get(PRODUCT)
         return market.records.get(seller) if market else None
 
     def _sum_rates(self, seller: bytes, runs: list[BoughtRun]) -> int:
@@ -121,7 +121,7 @@ class RunCover:
             return 0
         wanted = self._sum_wanted(seller, runs)
         all_wanted = sum(self._sum_wanted(*pair) for pair in self._list_runs().items())
-        unspent = self._buyer.deals.get(seller).tab.unspent_micro // MICRO
+        unspent = self._buyer.suppliers.get(seller).tab.unspent_micro // MICRO
         free = main.chain.state.stake.get(self._node.key.public, "free")
         half = (free + sum(self._prepayments.list_unspent().values())) // 2
         target = min(wanted, half * wanted // max(1, all_wanted))
@@ -135,8 +135,8 @@ class RunCover:
     def _plan_upkeep(self, seller: bytes, runs: list[BoughtRun]) -> int:
         if self._totals.has_term_ended(self._node.key.public, seller, -RENEW_MS):
             return 1  # any funding renews the tab's term
-        deal = self._buyer.deals.get(seller)
-        if not deal.is_ready:
+        supplier = self._buyer.suppliers.get(seller)
+        if not supplier.is_ready:
             self._funded_at.pop(seller, None)
             return 0
         if seller not in self._funded_at:  # first hear which runs have ended meanwhile

@@ -18,10 +18,10 @@ from econode.exec.formats.messages import (
     BATCH_BYTES,
     LOG_HEAD,
     STDERR,
+    FilePiece,
     Input,
     Outcome,
     PhaseKind,
-    Piece,
     split_log,
 )
 from econode.exec.formats.states import NEXT_STATES, RunState
@@ -86,7 +86,7 @@ class HostedRun:
         self.container: Container | None = None
         self.is_interrupted = False
         self.collecting = trio.Lock()
-        self.pieces: list[Piece] = []
+        self.pieces: list[FilePiece] = []
         """What is stored of its final changes, while the rest is still being collected."""
         self.news = trio.Event()
         self.phase = ""
@@ -204,7 +204,7 @@ class HostedRun:
         """Add a line to the command's standard error. The buyer may never see a short phase."""
         self.append_log(STDERR, f"econode: {text}\n".encode(errors="replace"))
 
-    def add_pieces(self, pieces: list[Piece]) -> None:
+    def add_pieces(self, pieces: list[FilePiece]) -> None:
         self.pieces += pieces
         self.notify_change()
 

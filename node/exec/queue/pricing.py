@@ -4,16 +4,16 @@ from math import inf
 
 import trio
 
-from econode.exec.formats.queue_messages import PricePoint
-from node.agents.capabilities import Offers
-from node.calls.wares import Wares
+from econode.exec.formats.queue_messages import RatePoint
+from node.agents.capabilities import SoldCapabilities
+from node.calls.products import Products
 from node.home.config import NEW_HOME
 from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext
 from protocols.bounded import put_newest
 from protocols.calls.messages import RunBid
 from protocols.exec import bidding
-from protocols.exec.series import PriceHistory
+from protocols.exec.series import RateHistory
 
 BID_SECONDS = 6 * 3_600.0
 """How long a bid holds. Its buyer may have much to upload before it orders."""
@@ -25,23 +25,23 @@ _USUAL_CEILING_FACTOR = 2
 class Pricing:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._lowest_bids: dict[bytes, tuple[int, float]] = {}
         """By buyer: the lowest rate that still holds for it, and until when."""
-        self._history = PriceHistory()
+        self._history = RateHistory()
 
     async def run(self) -> None:
         """Record the rate and the load. While nothing is for sale, the last posted rate counts."""
         posted = None
         while True:
             await await_beat(_SAMPLE_SECONDS)
-            if (offered := self._node.services[Wares].find_timed_rate()) is not None:
+            if (offered := self._node.services[Products].find_timed_rate()) is not None:
                 posted = offered
             if posted is not None:
                 load = bidding.compute_load(self._node.executor.admission.queue)
                 self._history.note(read_trio_ms(), self.read_rate(posted), round(100 * load))
 
-    def list_prices(self) -> tuple[PricePoint, ...]:
+    def list_prices(self) -> tuple[RatePoint, ...]:
         return self._history.list_points(read_trio_ms())
 
     def read_rate(self, posted: int) -> int:

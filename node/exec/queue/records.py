@@ -4,12 +4,12 @@ import msgspec
 
 from crdt.facts.resources import Amounts
 from econode.exec.formats.messages import Leftovers, Outcome
-from econode.exec.formats.queue_messages import NO_BID, Usage
+from econode.exec.formats.queue_messages import NO_BID, RunUsage
 from econode.exec.formats.states import RunState
 from node.calls.stored_calls import CallTerms
 
 
-class Wait(msgspec.Struct):
+class FollowerWait(msgspec.Struct):
     """What a follower waits for, by its last `Follow`. `conflict` is a path with two versions."""
 
     number: int = 0
@@ -36,7 +36,7 @@ class RunRecord(msgspec.Struct):
     starts: int = 0
     ran_s: float = 0.0
     """The run time of all its starts."""
-    usage: Usage = Usage()
+    usage: RunUsage = RunUsage()
     checkout: str = ""
     mounted: tuple[bytes, ...] = ()
     tail_offset: int = 0
@@ -95,10 +95,10 @@ class SaleRecord(msgspec.Struct, kw_only=True):
     failed: int = 0
     outcome: Outcome | None = None
     """That of its single command, or the reason why an array was stopped."""
-    usage: Usage | None = None
+    usage: RunUsage | None = None
     """That of its single command, once it has ended."""
     may_pause: bool = False
     awaits_recovery: bool = False
-    wait: Wait | None = None
+    wait: FollowerWait | None = None
     """Set until a follower has its `inherited` changes."""
     inherited: bytes = b""

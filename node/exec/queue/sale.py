@@ -23,18 +23,18 @@ from typing import Protocol
 import trio
 
 from econode.exec.formats.messages import WITHDRAWN, Outcome
-from econode.exec.formats.queue_messages import NO_BID, Pause, QueueEntry, Tally
+from econode.exec.formats.queue_messages import NO_BID, Pause, QueueEntry, StageCounts
 from econode.exec.formats.states import RunState, choose_after_stop
-from node.agents.work.executor import Executor
+from node.agents.work.executor import CapabilityExecutor
 from node.calls.kept_results import STORED_RETENTION_MS
 from node.calls.stored_calls import StoredCall
 from node.exec.queue.attempt import Attempt, Stop
 from node.exec.queue.hosted import HostedRun
-from node.exec.queue.records import SaleRecord, Wait
+from node.exec.queue.records import FollowerWait, SaleRecord
 from node.exec.queue.store import RunStore
 from node.machine.clock import read_clock_ms
 from protocols.exec.pausing import Brake
-from protocols.sharing.queue import Claim, Obstacle
+from protocols.sharing.queue import QueueObstacle, ResourceClaim
 
 NODE_STOPPED = "the seller's node has stopped during the command"
 _CANCELLED = "it was cancelled"
@@ -58,7 +58,7 @@ class SaleState(Enum):
     """Its waiting runs start when their turn comes."""
 
 
-class Runner(Protocol):
+class QueueRunner(Protocol):
     """Executes runs. The feature `exec` has one."""
 
     def find_obstacle(self, sale: Sale) -> str | None:
@@ -82,8 +82,8 @@ class Sale:
         call: StoredCall,
         record: SaleRecord,
         group: bytes,
-        runner: Runner,
-        executor: Executor,
+        runner: QueueRunner,
+        executor: CapabilityExecutor,
         store: RunStore,
     ) -> None:
         self.call = call
@@ -92,7 +92,7 @@ class Sale:
         self._group = group
         self._executor = executor
         self._store = store
-        self._waiting: dict[HostedRun, Claim] = {}
+        self._waiting: dict[HostedRun, ResourceClaim] = {}
         self._attempts: dict[HostedRun, Attempt] = {}
         self._nursery: trio.Nursery | None = None
         self._has_ended = trio.Event()
@@ -106,8 +106,10 @@ class Sale:
     def is_over(self) -> bool:
         return not (self.record.is_open or self._waiting or self._attempts)
 
-    def tally(self) -> Tally:
-        return Tally(len(self._waiting), len(self._attempts), self.record.done, self.record.failed)
+    def tally(self) -> StageCounts:
+        return StageCounts(
+            len(self._waiting), len(self._attempts), self.record.done, self.record.failed
+        )
 
     def save(self) -> None:
         if self._state is SaleState.FORGOTTEN:
@@ -216,7 +218,7 @@ class Sale:
             if run.state is not RunState.QUEUED:
                 run.change_state(RunState.QUEUED)
             self._give_files(run)  # they may have changed while the run was being stored
-            self._waiting[run] = Claim(
+            self._waiting[run] = ResourceClaim(
                 self._group,
                 record.needs,
                 record.borrows,
@@ -253,7 +255,7 @@ class Sale:
         if pause := self._find_pause():
             return _FOLLOWS if pause is Pause.FOLLOWS else self._brake.reason[:200]
         queue = self._executor.admission.queue
-        obstacle = queue.find_obstacle(self._waiting[run], queue.count_free()) or Obstacle.TURN
+        obstacle = queue.find_obstacle(self._waiting[run], queue.count_free()) or QueueObstacle.TURN
         return self._machine_obstacle or obstacle.value
 
     def withdraw(self, runs: list[HostedRun]) -> None:
@@ -276,7 +278,7 @@ class Sale:
 
     # --- following other jobs: all of the runs wait, until `inherit` ------------------------------
 
-    def go_on_waiting(self, wait: Wait) -> None:
+    def go_on_waiting(self, wait: FollowerWait) -> None:
         """Note that the wait has a prospect, so that the sale does not expire."""
         self._moved_at = trio.current_time()
         if wait != self.record.wait:

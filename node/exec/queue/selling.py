@@ -11,7 +11,7 @@ import trio
 from msgspec.structs import replace
 
 from econode.exec.formats import messages
-from econode.exec.formats.messages import WARE, Outcome
+from econode.exec.formats.messages import PRODUCT, Outcome
 from econode.exec.formats.queue_messages import (
     ENTRIES_MAX,
     WAITING_MAX,
@@ -19,17 +19,17 @@ from econode.exec.formats.queue_messages import (
     QueueListing,
 )
 from econode.exec.formats.states import RunState
-from node.calls.seller import Seller
+from node.calls.products import CallWork
+from node.calls.seller import CallSeller
 from node.calls.stored_calls import StoredCall
-from node.calls.wares import Work
 from node.exec.queue.attempt import Stop
 from node.exec.queue.hosted import BuyerRuns, HostedRun
 from node.exec.queue.records import RunRecord, SaleRecord
-from node.exec.queue.sale import NODE_STOPPED, Runner, Sale
+from node.exec.queue.sale import NODE_STOPPED, QueueRunner, Sale
 from node.exec.queue.store import RunStore
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from node.sharing.blocking import Blocking
+from node.sharing.blocking import AccountBlocks
 from protocols.bounded import put_newest
 
 ALL_WAITING_MAX = 5 * WAITING_MAX
@@ -44,13 +44,13 @@ _SAVE_USE_SECONDS = 60.0
 _WITHDRAWN_JOBS_MAX = 1_024
 
 
-class Sales:
+class HostedSales:
     """`runs` has each buyer's runs by id. `arrival` is set whenever runs or sales are stored."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._store = node.services[RunStore]
-        self._calls = node.services[Seller].stored_calls
+        self._calls = node.services[CallSeller].stored_calls
         self._sales: dict[tuple[bytes, bytes], Sale] = {}
         self.runs = defaultdict[bytes, BuyerRuns](BuyerRuns)
         self.arrival = trio.Event()
@@ -81,13 +81,13 @@ class Sales:
 
     def count_cores(self) -> int:
         executor = self._node.executor
-        return min(executor.get_load(WARE).workers, executor.admission.resources.cores)
+        return min(executor.get_load(PRODUCT).workers, executor.admission.resources.cores)
 
     def find_group(self, buyer: bytes) -> bytes:
         """The account under which the queue counts a buyer's use."""
         if buyer in self._node.own_machines:
             return self._node.key.public
-        return self._node.services[Blocking].find_guest(buyer)
+        return self._node.services[AccountBlocks].find_guest(buyer)
 
     def count_surcharges(self) -> Counter[bytes]:
         """What each buyer has ever paid for its turns here, in millionths of a credit."""
@@ -98,7 +98,7 @@ class Sales:
 
     # --- starting and stopping --------------------------------------------------------------------
 
-    async def restore(self, runner: Runner) -> None:
+    async def restore(self, runner: QueueRunner) -> None:
         """Load all records, and have the feature `calls` continue the sales."""
         store = self._store
         stored_runs = await store.read_all("run", RunRecord)
@@ -117,7 +117,7 @@ class Sales:
                 run.read_sizes()
                 by_sale[buyer, run.record.sale].append(run)
         for buyer, id_, sale_record in stored_sales:
-            call = self._calls.restore(buyer, id_, WARE, sale_record.terms, self.carry_out)
+            call = self._calls.restore(buyer, id_, PRODUCT, sale_record.terms, self.carry_out)
             sale_record.is_open &= sale_record.is_array
             self._register(call, sale_record, runner).add(by_sale.pop((buyer, id_), []))
         for runs_without_sale in by_sale.values():
@@ -213,14 +213,14 @@ class Sales:
             return f"its queue holds at most {ALL_WAITING_MAX:,} commands; {remedy}"
         return ""
 
-    def open(self, call: StoredCall, record: SaleRecord, order: bytes, runner: Runner) -> Sale:
+    def open(self, call: StoredCall, record: SaleRecord, order: bytes, runner: QueueRunner) -> Sale:
         """Begin a sale. It is stored with the first `add`, and runs during `carry_out`."""
         self._store.put(("order", call.buyer, call.id), order)
         sale = self._register(call, record, runner)
         sale.set_obstacle(self._find_obstacle(sale))
         return sale
 
-    def _register(self, call: StoredCall, record: SaleRecord, runner: Runner) -> Sale:
+    def _register(self, call: StoredCall, record: SaleRecord, runner: QueueRunner) -> Sale:
         group = self.find_group(call.buyer)
         sale = Sale(call, record, group, runner, self._node.executor, self._store)
         sale.set_obstacle("the seller's node is starting")
@@ -248,7 +248,7 @@ class Sales:
             self.arrival.set()
             self.arrival = trio.Event()
 
-    async def carry_out(self, work: Work) -> None:
+    async def carry_out(self, work: CallWork) -> None:
         """Run a sale, and send its outcome as the call's output."""
         if sale := self.find(work.buyer, work.run):  # else its buyer has given it up meanwhile
             await work.emit(messages.encode(await sale.carry_out()))

@@ -1,5 +1,5 @@
 """The part of `exec` in the seller's node.
 
-`requests` answers the buyer, and `storage` keeps its files. `ware` hands an order to the feature
+`requests` answers the buyer, and `storage` keeps its files. `product` hands an order to the feature
 `runs`, and `execution` starts the container when its turn has come.
 """

@@ -16,17 +16,17 @@ from econode.agents.calling import RunFailed
 from econode.exec.formats import messages
 from econode.exec.formats.messages import (
     LEFTOVER_NAMES_MAX,
-    WARE,
+    PRODUCT,
     Conditions,
     Order,
     Outcome,
     PhaseKind,
 )
-from econode.exec.formats.queue_messages import Member
+from econode.exec.formats.queue_messages import ArrayMember
 from econode.text.quantities import format_count
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.work.context import RunContext
 from node.agents.work.guests import NOT_FREE
 from node.exec.environments.building import Builder, PreparedEnvironment
@@ -38,7 +38,7 @@ from node.exec.queue.sale import Sale
 from node.exec.queue.store import RunStore
 from node.exec.queue.streams import RunStreams
 from node.exec.seller.package_layers import add_layers
-from node.exec.seller.preparation import Workspace, list_variables
+from node.exec.seller.preparation import CommandFolders, list_variables
 from node.exec.seller.rights import LOST_MACHINE, ContainerRights
 from node.exec.seller.steps.step_requests import StepServer
 from node.exec.seller.storage import CommandStorage
@@ -71,12 +71,12 @@ _to_thread = trio.to_thread.run_sync
 
 
 class CommandRunner:
-    """The `Runner` of the feature `runs`."""
+    """The `QueueRunner` of the feature `queue`."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._executor = node.executor
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._rights = node.services[ContainerRights]
         self._storage = node.services[CommandStorage]
         self._store = node.services[RunStore]
@@ -188,7 +188,7 @@ class CommandRunner:
         if not order.is_array:
             return order
         data = await self._store.read(("member", run.buyer, run.id))
-        member: Member = messages.decode(data, Member)
+        member: ArrayMember = messages.decode(data, ArrayMember)
         return msgspec.structs.replace(
             order, argv=member.argv, variables=order.variables | member.variables
         )
@@ -209,7 +209,7 @@ class CommandRunner:
         )
         async with hold(order.environment) as environment, hold(order.tools) as tools:
             run.set_phase("it writes the folder", PhaseKind.PREPARATION)
-            workspace = Workspace(self._storage, space, run, order)
+            workspace = CommandFolders(self._storage, space, run, order)
             if run.record.starts and not order.may_retry:
                 await workspace.discard_lost_start()
             shared = await workspace.write_files()
@@ -251,7 +251,7 @@ class CommandRunner:
         shared: list[Mount],
     ) -> Spec:
         grants = self._grants[attempt]
-        limits = self._executor.get_limits(WARE)
+        limits = self._executor.get_limits(PRODUCT)
         memory_bytes, cores, _ = sale.record.needs
         _, free_cores, _ = self._executor.admission.queue.count_free()
         shared_cores = self._offers.resources.cores

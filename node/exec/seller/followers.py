@@ -17,11 +17,11 @@ from econode.exec.folders.chunking import cut_bytes
 from econode.exec.formats import manifest
 from econode.exec.formats.queue_messages import Follow, Following
 from identity.errors import InvalidBytes
-from node.exec.queue.records import Wait
+from node.exec.queue.records import FollowerWait
 from node.exec.queue.sale import Sale
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.queue.store import RunStore
-from node.exec.seller.storage import CommandStorage, Space
+from node.exec.seller.storage import BuyerStorage, CommandStorage
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from protocols.exec.chains import merge
@@ -29,9 +29,9 @@ from protocols.exec.chains import merge
 _RETRY_SECONDS = 5.0
 
 
-class Followers:
+class WaitingFollowers:
     def __init__(self, node: NodeContext) -> None:
-        self._sales = node.services[Sales]
+        self._sales = node.services[HostedSales]
         self._storage = node.services[CommandStorage]
         self._store = node.services[RunStore]
         self._next_try_at: dict[Sale, float] = {}
@@ -44,7 +44,9 @@ class Followers:
         wait = sale.record.wait
         if wait is not None and request.number >= wait.number and not sale.is_over:
             conflict = wait.conflict if request.number == wait.number else ""
-            sale.go_on_waiting(Wait(request.number, request.after, request.edited, conflict))
+            sale.go_on_waiting(
+                FollowerWait(request.number, request.after, request.edited, conflict)
+            )
             if request.base is not None:
                 sale.replace_base(request.base)
             if request.inherited is not None:
@@ -71,7 +73,7 @@ class Followers:
                     with suppress(OSError):  # the disk may get room again
                         await self._try_to_start(sale, wait)
 
-    async def _try_to_start(self, sale: Sale, wait: Wait) -> None:
+    async def _try_to_start(self, sale: Sale, wait: FollowerWait) -> None:
         space = self._storage.open_space(sale.call.buyer)
         counts = dict(wait.after)
         succeeded = defaultdict(list)
@@ -105,7 +107,9 @@ class Followers:
             sale.inherit(inherited)
 
 
-def _merge(space: Space, recipes: list[list[bytes]], wait: Wait) -> tuple[bytes, str]:
+def _merge(
+    space: BuyerStorage, recipes: list[list[bytes]], wait: FollowerWait
+) -> tuple[bytes, str]:
     """The recipe of the merged changes, or else a path that is in conflict. Blocks."""
     jobs = [
         (entry for recipe in job for entry in space.store.read_manifest(recipe)) for job in recipes

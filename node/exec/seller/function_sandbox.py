@@ -17,7 +17,7 @@ import econode
 import node
 from econode.agents.calling import RunFailed
 from econode.exec.formats.container_paths import HOME, find_mount_obstacle, is_within
-from node.agents.work.limits import NO_CPU_LIMIT, Limits
+from node.agents.work.limits import NO_CPU_LIMIT, CallLimits
 from node.agents.work.runners.native import WITHDRAWN
 from node.exec.environments import pythons
 from node.native.sandbox import CHECK_INTERVAL_S, Bounds, Sandbox, make_variables
@@ -136,7 +136,7 @@ class ContainedSandbox(Sandbox):
             cores=bounds.cores,
             memory_bytes=bounds.memory_bytes,
             disk_bytes=bounds.file_bytes_max,
-            limits=Limits(
+            limits=CallLimits(
                 wall_s=math.inf,  # `_check_usage` times each call
                 cpu_s=NO_CPU_LIMIT,
                 processes_max=bounds.processes_max,

@@ -19,11 +19,11 @@ from econode.agents.calling import RunFailed
 from econode.exec.formats.messages import PhaseKind
 from econode.exec.formats.system_messages import (
     READS_AT_ONCE,
-    ListedFile,
     Reads,
+    SystemFileIndex,
 )
 from node.exec.queue.hosted import HostedRun
-from node.exec.system.listing import Listing
+from node.exec.system.listing import SystemListing
 from node.exec.system.store import SystemStore
 from node.sandbox.containers.fuse import FuseServer
 from node.sandbox.containers.spec import get_container_uid_gid
@@ -37,7 +37,7 @@ _to_thread = trio.to_thread.run_sync
 
 
 class LazyPart(NamedTuple):
-    listing: Listing
+    listing: SystemListing
     target: bytes
 
 
@@ -52,16 +52,16 @@ class Wants:
 
     def __init__(self) -> None:
         self.runs: set[LazyFiles] = set()
-        self._files: dict[ListedFile, _Want] = {}
+        self._files: dict[SystemFileIndex, _Want] = {}
         self._number = time.time_ns()  # it must also rise across a restart
 
-    def add(self, file: ListedFile, is_needed: bool) -> None:
+    def add(self, file: SystemFileIndex, is_needed: bool) -> None:
         if is_needed or file not in self._files:
             self._number += 1
             self._files.pop(file, None)
             self._files[file] = _Want(self._number, is_needed)
 
-    def discard(self, file: ListedFile) -> None:
+    def discard(self, file: SystemFileIndex) -> None:
         self._files.pop(file, None)
 
     def list_after(self, number: int) -> Reads | None:
@@ -102,7 +102,7 @@ class LazyFiles:
         self._make_room = make_room
         self._announce = announce
         self._misses: list[tuple[int, int]] = []
-        self._awaited: dict[ListedFile, LazyPart] = {}
+        self._awaited: dict[SystemFileIndex, LazyPart] = {}
         self._waiting_since = self._ask_again_at = math.inf
         self._seen_folders: set[tuple[bytes, bytes]] = set()
         self._failure = ""
@@ -137,7 +137,7 @@ class LazyFiles:
                 self.server.retry()
                 self._news.set()
 
-    def fail_if_waiting(self, file: ListedFile, reason: str) -> None:
+    def fail_if_waiting(self, file: SystemFileIndex, reason: str) -> None:
         if part := self._awaited.pop(file, None):
             self._failure = f"{_name(part, file.index)} cannot be read: {reason}"
             self._news.set()
@@ -208,7 +208,7 @@ class LazyFiles:
         if not await self._list_lacking(part, [index]):
             self.server.retry()
             return
-        file = ListedFile(listing.id, index)
+        file = SystemFileIndex(listing.id, index)
         if not any(file in other._awaited for other in self._wants.runs):
             self._wants.add(file, is_needed=True)
         self._awaited[file] = part
@@ -219,7 +219,7 @@ class LazyFiles:
             self._seen_folders.add(folder)
             with suppress(OSError):  # there may still be room for those that are read
                 for neighbour in await self._list_lacking(part, listing.list_neighbours(index)):
-                    self._wants.add(ListedFile(listing.id, neighbour), is_needed=False)
+                    self._wants.add(SystemFileIndex(listing.id, neighbour), is_needed=False)
             self._announce()
 
     async def _list_lacking(self, part: LazyPart, indexes: Sequence[int]) -> list[int]:

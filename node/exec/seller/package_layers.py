@@ -11,7 +11,7 @@ from node.exec.environments import script_records
 from node.exec.environments.building import Prefix, PreparedEnvironment
 from node.sandbox import folders
 from node.sandbox.containers.layers import make_layer
-from node.sandbox.containers.spec import Layer, Spec
+from node.sandbox.containers.spec import OverlayLayer, Spec
 
 _VARIABLES = {"UV_LINK_MODE": "copy"}
 """uv's cache is on another mount, so it would warn at each install that it cannot link."""
@@ -47,7 +47,7 @@ async def add_layers(
             await trio.to_thread.run_sync(folders.remove, top)
 
 
-def _make(prefix: Prefix, top: Path, name: str) -> Layer:
+def _make(prefix: Prefix, top: Path, name: str) -> OverlayLayer:
     top.mkdir(0o700, parents=True, exist_ok=True)
     layer = make_layer(prefix.mount, top / name, prefix.is_compiling)
     script_records.add_to_layer(layer)

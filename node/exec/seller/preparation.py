@@ -8,7 +8,7 @@ from pathlib import Path
 import trio
 
 from econode.exec.formats.container_paths import HOME
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, is_valid_path
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes, is_valid_path
 from econode.exec.formats.messages import (
     SHARED_BYTES_MIN,
     SHARED_FILES_MAX,
@@ -20,7 +20,7 @@ from identity.errors import InvalidSchema
 from node.exec.folders.checkout import Entries, check_tree
 from node.exec.folders.surroundings import create_surroundings
 from node.exec.queue.hosted import HostedRun
-from node.exec.seller.storage import CommandStorage, Space
+from node.exec.seller.storage import BuyerStorage, CommandStorage
 from node.sandbox import folders
 from node.sandbox.containers.image_homes import is_filled
 from node.sandbox.containers.spec import BuyerSystem, Mount
@@ -33,11 +33,11 @@ _ZONES = b"/usr/share/zoneinfo/"
 _to_thread = trio.to_thread.run_sync
 
 
-class Workspace:
+class CommandFolders:
     """The folders of one command. Methods raise OSError or InvalidBytes."""
 
     def __init__(
-        self, storage: CommandStorage, space: Space, command: HostedRun, order: Order
+        self, storage: CommandStorage, space: BuyerStorage, command: HostedRun, order: Order
     ) -> None:
         self._storage = storage
         self._space = space
@@ -70,7 +70,7 @@ class Workspace:
             record = self._command.record
             entries = dict(await _to_thread(space.read_entries, record.manifests, record.inherited))
             if order.working_folder:
-                _require(entries, order.working_folder, Kind.FOLDER)
+                _require(entries, order.working_folder, EntryKind.FOLDER)
             mounts = await self._share_large_files(entries) if order.is_one_of_many else []
             if order.included or order.image:
                 mounts += await self._write_included()
@@ -85,7 +85,7 @@ class Workspace:
             await _to_thread(checkout.prepare, entries)
         return mounts
 
-    async def _share_large_files(self, entries: dict[bytes, Entry]) -> list[Mount]:
+    async def _share_large_files(self, entries: dict[bytes, ManifestEntry]) -> list[Mount]:
         """Take the large common files out of `entries`, and return their mounts."""
         space = self._space
         mounts = []
@@ -100,7 +100,7 @@ class Workspace:
             await _to_thread(check_tree, entries)
         return mounts
 
-    def _list_large_files(self, entries: Entries) -> list[Entry]:
+    def _list_large_files(self, entries: Entries) -> list[ManifestEntry]:
         record = self._command.record
         common = self._space.read_manifest(record.manifests[0])
         common = [*common, *self._space.store.read_manifest(record.inherited)]
@@ -120,11 +120,13 @@ class Workspace:
             copy.size = missing_bytes  # empty files take room, too
             space.included[recipe] = copy
         if self._order.image:
-            _require(entries, self._order.image, Kind.FOLDER)
+            _require(entries, self._order.image, EntryKind.FOLDER)
             self.image = space.included[recipe].folder / os.fsdecode(self._order.image)
         mounts = []
         for path, target in self._order.mounts:
-            _require(entries, path, Kind.FILE, Kind.FOLDER)  # a link would mount this host's files
+            _require(
+                entries, path, EntryKind.FILE, EntryKind.FOLDER
+            )  # a link would mount this host's files
             if target.startswith(b"~/"):
                 target = os.fsencode(HOME) + target[1:]
             source = space.included[recipe].folder / os.fsdecode(path)
@@ -151,7 +153,7 @@ class Workspace:
                 await _to_thread(self._space.collect_leftovers, self._command)
 
 
-def _require(entries: Entries, path: bytes, *kinds: Kind) -> None:
+def _require(entries: Entries, path: bytes, *kinds: EntryKind) -> None:
     if path not in entries or entries[path].kind not in kinds:
         raise InvalidSchema(f"the order names {path[:80]!r}, which its manifest lacks")
 

@@ -20,13 +20,13 @@ from econode.exec.formats.messages import (
     Done,
     Expect,
     Fetched,
+    FilePiece,
     Forget,
     Get,
     Input,
     Interrupt,
     Leftovers,
     Offer,
-    Piece,
     Poll,
     Probe,
     Progress,
@@ -61,23 +61,23 @@ from econode.exec.formats.steps import (
 from econode.exec.formats.streams import Open, Segment, StreamRequest
 from econode.exec.formats.system_messages import Stock, SystemRequest
 from identity.errors import InvalidBytes, InvalidSchema
-from node.agents.capabilities import Offers
-from node.calls.wares import Wares
+from node.agents.capabilities import SoldCapabilities
+from node.calls.products import Products
 from node.exec.channel import Channel
 from node.exec.environments.building import can_start
 from node.exec.queue.hosted import HostedRun
 from node.exec.queue.pricing import Pricing
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.queue.store import RunStore
 from node.exec.queue.streams import RunStreams
 from node.exec.seller.execution import CommandRunner
-from node.exec.seller.followers import Followers
+from node.exec.seller.followers import WaitingFollowers
+from node.exec.seller.product import CommandSales
 from node.exec.seller.rights import LOST_MACHINE, ContainerRights
 from node.exec.seller.steps.step_requests import CommandEnded, StepServer
-from node.exec.seller.storage import CommandStorage, Space
+from node.exec.seller.storage import BuyerStorage, CommandStorage
 from node.exec.seller.system_requests import SystemServer
 from node.exec.seller.uploads import UploadServer
-from node.exec.seller.ware import CommandSales
 from node.place import NodeContext
 
 _LONG_POLL_SECONDS = 10.0
@@ -95,7 +95,7 @@ class CommandServer:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._storage = node.services[CommandStorage]
-        self._sales = node.services[Sales]
+        self._sales = node.services[HostedSales]
         self._runner = node.services[CommandRunner]
         self._steps = node.services[StepServer]
         self._systems = node.services[SystemServer]
@@ -140,7 +140,7 @@ class CommandServer:
     async def _handle_upload(
         self, buyer: bytes, request: Probe | Offer | Expect | Chunks
     ) -> Response:
-        if isinstance(refusal := self._node.services[Wares].find(messages.WARE, buyer), str):
+        if isinstance(refusal := self._node.services[Products].find(messages.PRODUCT, buyer), str):
             return Refusal(refusal)
         if isinstance(request, Probe):
             self._uploads.note_probe(buyer, request.path)
@@ -151,8 +151,10 @@ class CommandServer:
         self, buyer: bytes, job: bytes, request: SystemRequest
     ) -> Response:
         """A command that has begun gets its files even while the owner takes no new ones."""
-        wares = self._node.services[Wares]
-        if isinstance(request, Stock) and isinstance(no := wares.find(messages.WARE, buyer), str):
+        products = self._node.services[Products]
+        if isinstance(request, Stock) and isinstance(
+            no := products.find(messages.PRODUCT, buyer), str
+        ):
             return Refusal(no)
         await self._channel.wait_for_send_capacity(buyer)
         return await self._systems.handle(buyer, job, request)
@@ -219,7 +221,7 @@ class CommandServer:
             return Withdrawn(tuple(await self._sales.withdraw(buyer, job, request.runs)))
         if isinstance(request, ListQueue):
             has_account = self._node.main.light or self._node.main.chain.state.stake.has(buyer)
-            if not (has_account and self._node.services[Offers].serves_functions(buyer)):
+            if not (has_account and self._node.services[SoldCapabilities].serves_functions(buyer)):
                 return Refusal("it serves other buyers only")
             await self._channel.wait_for_send_capacity(buyer)
             prices = self._node.services[Pricing].list_prices() if request.wants_prices else ()
@@ -231,7 +233,7 @@ class CommandServer:
             return Done(is_taken=False)
         match request:
             case Follow():
-                return await self._node.services[Followers].handle(sale, request)
+                return await self._node.services[WaitingFollowers].handle(sale, request)
             case SetPause():
                 sale.set_pause(request.seconds)
             case Add():
@@ -336,7 +338,7 @@ class CommandServer:
             pieces=_list_new_pieces(command, poll),
         )
 
-    async def _handle_input(self, space: Space, command: HostedRun, request: Input) -> Done:
+    async def _handle_input(self, space: BuyerStorage, command: HostedRun, request: Input) -> Done:
         with trio.move_on_after(_INPUT_WAIT_SECONDS) as waiting:
             while not (command.state.is_over or command.wants_input(request)):
                 await command.news.wait()
@@ -349,7 +351,7 @@ class CommandServer:
         return Done()
 
 
-def _list_new_pieces(command: HostedRun, poll: Poll) -> tuple[Piece, ...]:
+def _list_new_pieces(command: HostedRun, poll: Poll) -> tuple[FilePiece, ...]:
     if poll.known_pieces is None:
         return ()
     return tuple(command.pieces[poll.known_pieces : poll.known_pieces + PIECES_AT_ONCE])

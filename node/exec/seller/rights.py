@@ -9,7 +9,7 @@ import trio
 
 from econode.project.secret_folders import is_in_key_folder
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.work.runners.native import find_native
 from node.exec.seller.function_sandbox import FunctionContainers
 from node.home.folder import SCRATCH_NAME
@@ -18,7 +18,7 @@ from node.machine.gpus import list_gpus
 from node.network.router.outside import OutsideWatch
 from node.place import NodeContext
 from node.sandbox.containers import fitness
-from node.sandbox.containers.cards import Card, Cards, CardState, examine_cards
+from node.sandbox.containers.cards import CardState, GpuCard, GpuCards, examine_cards
 from node.sandbox.containers.spec import Grants, Mount
 from node.sandbox.packages.anonymous_index import REMEDY
 
@@ -33,15 +33,15 @@ _NOTICE_SECONDS = 5.0
 class ContainerRights:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._outside = node.services[OutsideWatch]
         self._scratch = node.home.path / SCRATCH_NAME
         self.obstacle: str | None = None
         """Why containers do not work here; empty if they do, and None before the first test."""
         self._tested_at = self._gpus_tested_at = -inf
-        self._gpus: Cards | None = None
+        self._gpus: GpuCards | None = None
         self._gpu_names = list_gpus()
-        self._taken_cards: dict[str, Card] = {}
+        self._taken_cards: dict[str, GpuCard] = {}
         """By the name under which a run has got each. CUDA may have renumbered it since."""
         self._had_cards_at = -inf
         self._native = find_native(node.executor.list_runners())
@@ -102,7 +102,7 @@ class ContainerRights:
         self._gpus = examined
         self._gpus_tested_at = trio.current_time()
 
-    def _note_taken_cards(self) -> dict[str, Card]:
+    def _note_taken_cards(self) -> dict[str, GpuCard]:
         taken = self._node.executor.admission.list_taken_gpus()
         known = {card.name: card for card in self._list_cards()} | self._taken_cards
         self._taken_cards = {name: card for name, card in known.items() if name in taken}
@@ -120,7 +120,7 @@ class ContainerRights:
         is_lifted = now > self._had_cards_at + _NOTICE_SECONDS
         self._node.executor.admission.allow_gpus(None if is_lifted else ready)
 
-    def _list_cards(self) -> list[Card]:
+    def _list_cards(self) -> list[GpuCard]:
         """The cards that may be granted."""
         shared = self._node.executor.admission.gpus
         cards = self._gpus.cards if self._gpus else ()

@@ -20,13 +20,19 @@ import trio
 from msgspec.structs import replace
 
 from econode.exec.folders.chunking import choose_enclosed, write_file
-from econode.exec.formats.manifest import Entry, count_bytes, list_keys, make_key, split_keys
+from econode.exec.formats.manifest import (
+    ManifestEntry,
+    count_bytes,
+    list_keys,
+    make_key,
+    split_keys,
+)
 from econode.exec.formats.messages import (
     ENCLOSED_BYTES_MAX,
     LEFTOVER_NAMES_MAX,
     STDERR,
+    FilePiece,
     Leftovers,
-    Piece,
 )
 from econode.exec.formats.queue_messages import WAITING_MAX
 from econode.exec.formats.states import RunState
@@ -38,7 +44,7 @@ from node.exec.folders.chunk_store import ChunkStore, NewerStore
 from node.exec.folders.early_layout import EarlyLayout
 from node.exec.folders.surroundings import collect_leftovers
 from node.exec.queue.hosted import BuyerRuns, HostedRun
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.queue.store import RunStore
 from node.exec.seller.caches import HomeCaches
 from node.exec.system.store import SystemStore
@@ -62,7 +68,7 @@ _DRAFT = "draft"
 _to_thread = trio.to_thread.run_sync
 
 
-class Space:
+class BuyerStorage:
     """One buyer's files. `lock` makes its requests that use much disk or memory take turns."""
 
     def __init__(
@@ -91,7 +97,7 @@ class Space:
         """The latest manifests that the buyer has begun to send."""
         self.last_used_at = time.time()
         self.shared_bytes = 0
-        self._cached_manifest: tuple[bytes, list[Entry]] = b"", []
+        self._cached_manifest: tuple[bytes, list[ManifestEntry]] = b"", []
         self._cached_tree: tuple[tuple[bytes, ...], Entries] = (), {}
 
     def load(self) -> None:
@@ -125,7 +131,7 @@ class Space:
         stores = (self.store, self.caches, self.systems)
         return sum(store.count_bytes() for store in stores) + copies + streams
 
-    def read_manifest(self, recipe: bytes) -> list[Entry]:
+    def read_manifest(self, recipe: bytes) -> list[ManifestEntry]:
         """Blocks. Raises OSError or InvalidBytes."""
         cached_recipe, entries = self._cached_manifest
         if recipe != cached_recipe:
@@ -219,10 +225,10 @@ class Space:
     def _open_checkout(self, name: str) -> Checkout:
         return Checkout(self.folder / "checkouts" / name, self.store, get_container_uid_gid())
 
-    def locate_shared(self, entry: Entry) -> Path:
+    def locate_shared(self, entry: ManifestEntry) -> Path:
         return self.folder / "shared" / make_key(msgspec.msgpack.encode(entry)).hex()
 
-    def write_shared_file(self, entry: Entry) -> None:
+    def write_shared_file(self, entry: ManifestEntry) -> None:
         """Write the one copy of a file that many commands read. Blocks; the caller has the lock."""
         path = self.locate_shared(entry)
         draft = path.with_suffix(".new")
@@ -363,7 +369,7 @@ class CommandStorage:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._folder = node.services[RunStore].folder
-        self.spaces: dict[bytes, Space] = {}
+        self.spaces: dict[bytes, BuyerStorage] = {}
         self._warning = ""
         self._last_cleared_at = 0.0
 
@@ -388,7 +394,7 @@ class CommandStorage:
             for space in self.spaces.values():
                 space.store.close()
 
-    async def _evict(self, space: Space, unused_s: float) -> None:
+    async def _evict(self, space: BuyerStorage, unused_s: float) -> None:
         try:
             await space.evict(unused_s)
         except NewerStore as error:
@@ -402,16 +408,18 @@ class CommandStorage:
         warnings = [f"files in {x} were damaged or deleted; check the disk" for x in damaged]
         return [self._warning, *warnings] if self._warning else warnings
 
-    def open_space(self, buyer: bytes) -> Space:
+    def open_space(self, buyer: bytes) -> BuyerStorage:
         if buyer not in self.spaces:
             self._folder.mkdir(mode=0o700, exist_ok=True)
-            sales = self._node.services[Sales]
+            sales = self._node.services[HostedSales]
             list_awaited = partial(sales.list_awaited_jobs, buyer)
-            self.spaces[buyer] = Space(self._folder / buyer.hex(), sales.runs[buyer], list_awaited)
+            self.spaces[buyer] = BuyerStorage(
+                self._folder / buyer.hex(), sales.runs[buyer], list_awaited
+            )
         self.spaces[buyer].last_used_at = time.time()
         return self.spaces[buyer]
 
-    def count_free_bytes(self, space: Space) -> int:
+    def count_free_bytes(self, space: BuyerStorage) -> int:
         quota = self._node.config.storage.command_bytes_max
         used = {other: other.count_bytes() for other in self.spaces.values()}
         awaited = sum(other.layout.reserved_bytes for other in used if other.layout is not None)
@@ -426,7 +434,7 @@ class CommandStorage:
         free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
         return max(0, min(self._node.config.storage.command_bytes_max // 2, free + used))
 
-    async def clear_for_outputs(self, space: Space) -> int:
+    async def clear_for_outputs(self, space: BuyerStorage) -> int:
         """Delete cached files if they take most of the quota, and return the free bytes."""
         spaces = self.spaces.values()
         cached = sum(other.count_bytes() - other.systems.count_bytes() for other in spaces)
@@ -440,13 +448,13 @@ class CommandStorage:
             await self._evict_systems_until(space, least)
         return self.count_free_bytes(space)
 
-    async def _evict_systems_until(self, space: Space, size: int) -> None:
+    async def _evict_systems_until(self, space: BuyerStorage, size: int) -> None:
         """This comes last, since a system is slow to send again."""
         for other in sorted(self.spaces.values(), key=lambda other: other.last_used_at):
             if size > self.count_free_bytes(space):
                 await other.evict_systems(_SWEEP_SECONDS)
 
-    async def _evict_until(self, space: Space, size: int) -> None:
+    async def _evict_until(self, space: BuyerStorage, size: int) -> None:
         others = sorted(
             self.spaces.values(), key=lambda other: (other is not space, other.last_used_at)
         )
@@ -456,7 +464,7 @@ class CommandStorage:
             await other.drop_commands(fetched_too=True)
             await self._evict(other, _RECENT_SECONDS)
 
-    async def ensure_free_bytes(self, space: Space, size: int) -> None:
+    async def ensure_free_bytes(self, space: BuyerStorage, size: int) -> None:
         """Delete cached files, this buyer's first, until `size` more bytes fit."""
         if size <= self.count_free_bytes(space):
             return
@@ -471,7 +479,7 @@ class CommandStorage:
             )
             raise OSError(0, f"it has room for {free_bytes:,} bytes, and needs {size:,}; {remedy}")
 
-    async def store_chunks(self, space: Space, chunks: list[bytes]) -> dict[bytes, bytes]:
+    async def store_chunks(self, space: BuyerStorage, chunks: list[bytes]) -> dict[bytes, bytes]:
         """Returns them by their keys. The caller has the space's lock."""
 
         def store() -> dict[bytes, bytes]:
@@ -483,7 +491,7 @@ class CommandStorage:
         await self.ensure_free_bytes(space, sum(map(len, chunks)))
         return await _to_thread(store)
 
-    async def collect(self, space: Space, command: HostedRun) -> bytes:
+    async def collect(self, space: BuyerStorage, command: HostedRun) -> bytes:
         """Store a command's file changes so far; return their recipe. May raise InvalidBytes."""
         record = command.record
         async with command.collecting:
@@ -515,7 +523,9 @@ class CommandStorage:
                 await self._release_checkout(space, command, changes)
             return changes
 
-    async def _release_checkout(self, space: Space, command: HostedRun, changes: bytes) -> None:
+    async def _release_checkout(
+        self, space: BuyerStorage, command: HostedRun, changes: bytes
+    ) -> None:
         record = command.record
         assert record.outcome is not None
         assert command.checkout is not None
@@ -528,5 +538,5 @@ class CommandStorage:
         await space.trim_idle_checkouts()
 
 
-def _announce_from_thread(command: HostedRun, pieces: list[Piece]) -> None:
+def _announce_from_thread(command: HostedRun, pieces: list[FilePiece]) -> None:
     trio.from_thread.run_sync(command.add_pieces, pieces)

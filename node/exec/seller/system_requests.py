@@ -20,20 +20,20 @@ from econode.exec.formats.manifest import ENTRIES_MAX, check_size, count_bytes
 from econode.exec.formats.messages import Done, Order
 from econode.exec.formats.system_messages import (
     AwaitReads,
-    ListedFile,
+    ListedSystem,
     Reads,
     Stock,
     Stocked,
     Supply,
-    System,
+    SystemFileIndex,
     SystemPart,
     SystemRequest,
 )
 from identity.errors import InvalidBytes, InvalidSchema
 from node.exec.queue.attempt import Attempt
 from node.exec.seller.lazy_files import LazyFiles, LazyPart, Wants
-from node.exec.seller.storage import CommandStorage, Space
-from node.exec.system.listing import Listing
+from node.exec.seller.storage import BuyerStorage, CommandStorage
+from node.exec.system.listing import SystemListing
 from node.exec.system.whole_trees import estimate_tree_bytes
 from node.home.folder import SCRATCH_NAME
 from node.place import NodeContext
@@ -93,13 +93,13 @@ class SystemServer:
 
     # --- a whole copy -----------------------------------------------------------------------------
 
-    async def _adopt(self, space: Space, part: SystemPart) -> Listing:
+    async def _adopt(self, space: BuyerStorage, part: SystemPart) -> SystemListing:
         if not space.systems.has_listing(part):
             check_size(part.listing)
             await self._storage.ensure_free_bytes(space, count_bytes(part.listing))
         return await _to_thread(space.systems.adopt, part)
 
-    async def _stock(self, space: Space, part: SystemPart) -> Stocked:
+    async def _stock(self, space: BuyerStorage, part: SystemPart) -> Stocked:
         store = space.systems
         async with space.stocking:
             with store.hold([part.listing_id]):
@@ -113,7 +113,9 @@ class SystemServer:
                 await _to_thread(store.sync)  # the buyer may go away on this word
         return Stocked()
 
-    async def _list_lacking(self, space: Space, listing: Listing, target: bytes) -> set[int] | None:
+    async def _list_lacking(
+        self, space: BuyerStorage, listing: SystemListing, target: bytes
+    ) -> set[int] | None:
         """The files that must travel; None if the comparison with this system is unfinished."""
         store = space.systems
         lacking = await _to_thread(list, store.list_lacking(listing))
@@ -134,7 +136,7 @@ class SystemServer:
         await self._storage.ensure_free_bytes(space, await _to_thread(measure))
         return await _to_thread(compare)
 
-    async def _write_tree(self, space: Space, listing: Listing, target: bytes) -> Path:
+    async def _write_tree(self, space: BuyerStorage, listing: SystemListing, target: bytes) -> Path:
         await self._storage.ensure_free_bytes(space, await _to_thread(estimate_tree_bytes, listing))
         free_bytes = self._storage.count_free_bytes(space)
         return await _to_thread(space.systems.write_tree, listing, target, free_bytes)
@@ -154,7 +156,7 @@ class SystemServer:
         self._news.set()
         self._news = trio.Event()
 
-    async def _store_blocks(self, space: Space, supply: Supply) -> None:
+    async def _store_blocks(self, space: BuyerStorage, supply: Supply) -> None:
         store = space.systems
         files = [block.file for block in supply.blocks]
         async with space.supplying:  # so that two requests never count on the same room
@@ -171,7 +173,9 @@ class SystemServer:
             for run in wants.runs:
                 run.note_supply()
 
-    def _fail_waiting(self, buyer: bytes, job: bytes, files: list[ListedFile], reason: str) -> None:
+    def _fail_waiting(
+        self, buyer: bytes, job: bytes, files: list[SystemFileIndex], reason: str
+    ) -> None:
         if wants := self._wants.get(buyer, {}).get(job):
             for file in files:
                 wants.discard(file)
@@ -216,12 +220,12 @@ class SystemServer:
                     del jobs[run.record.job]
 
     async def _open_parts(
-        self, space: Space, system: System
+        self, space: BuyerStorage, system: ListedSystem
     ) -> tuple[list[ShownPart], list[LazyPart]]:
         store = space.systems
         shown = []
         lazy = []
-        listings: dict[bytes, Listing] = {}
+        listings: dict[bytes, SystemListing] = {}
         for part in system.parts:
             listing = listings.setdefault(part.listing_id, await self._adopt(space, part))
             if (count := sum(len(x.entries) for x in listings.values())) > ENTRIES_MAX:

@@ -6,10 +6,10 @@ from contextlib import suppress
 import trio
 
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import Entry
+from econode.exec.formats.manifest import ManifestEntry
 from econode.exec.formats.messages import BATCH_BYTES, Chunks, Done, Expect, Lacking, Offer
 from node.exec.folders.early_layout import EarlyLayout
-from node.exec.seller.storage import CommandStorage, Space
+from node.exec.seller.storage import BuyerStorage, CommandStorage
 from node.place import NodeContext
 
 _OFFERS_KEPT = 64
@@ -28,7 +28,7 @@ class UploadServer:
 
     def __init__(self, node: NodeContext) -> None:
         self._storage = node.services[CommandStorage]
-        self._to_verify, self._probed = trio.open_memory_channel[tuple[Space, bytes]](
+        self._to_verify, self._probed = trio.open_memory_channel[tuple[BuyerStorage, bytes]](
             _PROBES_WAITING_MAX
         )
 
@@ -44,7 +44,7 @@ class UploadServer:
                 await self._write_files(space, space.layout, arrived)
             return Done()
 
-    async def _expect(self, space: Space, request: Expect) -> Lacking:
+    async def _expect(self, space: BuyerStorage, request: Expect) -> Lacking:
         if manifest.count_bytes(request.keys) > _EXPECTED_BYTES_MAX:
             raise OSError(0, f"it is asked about more than {_EXPECTED_BYTES_MAX:,} bytes")
         files = await _to_thread(manifest.decode_manifest, request.files)
@@ -56,7 +56,7 @@ class UploadServer:
             await self._await_files(space, layout, files, _EXPECTED_BYTES_MAX)
         return Lacking(True, flags)
 
-    async def _take_offer(self, space: Space, offer: Offer) -> Lacking:
+    async def _take_offer(self, space: BuyerStorage, offer: Offer) -> Lacking:
         manifest.check_size(offer.manifest)
         space.offered = (*space.offered[-_OFFERS_KEPT:], offer.manifest)
         space.end_layout()
@@ -69,14 +69,18 @@ class UploadServer:
         return lacking
 
     async def _await_files(
-        self, space: Space, layout: EarlyLayout, files: Sequence[Entry], coming_bytes: int
+        self,
+        space: BuyerStorage,
+        layout: EarlyLayout,
+        files: Sequence[ManifestEntry],
+        coming_bytes: int,
     ) -> None:
         free_bytes = self._storage.count_free_bytes(space) - coming_bytes
         async with space.borrow_checkout(layout.path) as checkout:
             await _to_thread(layout.expect, checkout, files, free_bytes)
 
     async def _write_files(
-        self, space: Space, layout: EarlyLayout, arrived: Mapping[bytes, bytes]
+        self, space: BuyerStorage, layout: EarlyLayout, arrived: Mapping[bytes, bytes]
     ) -> None:
         if not self._storage.count_free_bytes(space):  # something else has taken the reserved room
             space.end_layout()

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from econode.exec.folders.chunking import READ_FLAGS
 from econode.exec.formats.container_paths import is_system_path, is_within
-from econode.exec.formats.manifest import KEY_BYTES, Entry, count_bytes, make_key
+from econode.exec.formats.manifest import KEY_BYTES, ManifestEntry, count_bytes, make_key
 from econode.exec.formats.system_messages import BLOCK_BYTES
 from econode.machine.syncing import sync_path
 from identity.errors import InvalidSchema
@@ -62,20 +62,20 @@ class Contents:
                 self._note_size(file.name, status.st_size)
         return unsynced_ns
 
-    def locate(self, entry: Entry) -> str:
+    def locate(self, entry: ManifestEntry) -> str:
         return f"{self._files}/{name_content(entry.content)}"
 
-    def has(self, entry: Entry) -> bool:
+    def has(self, entry: ManifestEntry) -> bool:
         name = name_content(entry.content)
         return name in self._sizes and name not in self._blocks
 
-    def confirm(self, entry: Entry) -> bool:
+    def confirm(self, entry: ManifestEntry) -> bool:
         """Like `has`, but look at the disk, where the file may have been deleted."""
         if self.has(entry) and not os.path.exists(self.locate(entry)):
             self._forget(name_content(entry.content))
         return self.has(entry)
 
-    def put_block(self, entry: Entry, number: int, data: bytes) -> bool:
+    def put_block(self, entry: ManifestEntry, number: int, data: bytes) -> bool:
         """Returns whether the file is whole now. Raises InvalidSchema for another block."""
         if self.has(entry):
             return True
@@ -101,12 +101,12 @@ class Contents:
         del self._blocks[name]
         return True
 
-    def count_needed_bytes(self, entry: Entry) -> int:
+    def count_needed_bytes(self, entry: ManifestEntry) -> int:
         """The room that a file will take. A draft has reserved all of it."""
         is_counted = name_content(entry.content) in self._sizes
         return 0 if is_counted else count_disk_bytes(count_bytes(entry.content))
 
-    def copy_own(self, entry: Entry, path: str) -> bool:
+    def copy_own(self, entry: ManifestEntry, path: str) -> bool:
         """Take a file from this machine's system, if containers see the same one at `path`."""
         if (descriptor := _open_shown(path, count_bytes(entry.content))) is None:
             return False

@@ -3,7 +3,13 @@
 import hashlib
 import os
 
-from econode.exec.formats.manifest import KEY_BYTES, Entry, Kind, count_bytes, decode_manifest
+from econode.exec.formats.manifest import (
+    KEY_BYTES,
+    EntryKind,
+    ManifestEntry,
+    count_bytes,
+    decode_manifest,
+)
 from econode.exec.formats.system_messages import BLOCK_BYTES, SYSTEM_FILE_BYTES_MAX
 from identity.errors import InvalidSchema
 from node.sandbox.containers.trees import ListedTree
@@ -18,7 +24,7 @@ def name_content(recipe: bytes) -> str:
     return hashlib.sha256(recipe).hexdigest()[:40]
 
 
-class Listing(ListedTree):
+class SystemListing(ListedTree):
     """Raises InvalidSchema for a listing that is not a whole tree."""
 
     def __init__(self, id_: bytes, data: bytes) -> None:
@@ -34,7 +40,7 @@ class Listing(ListedTree):
         self.is_compared = bytearray(len(self.entries))
         """For each entry, whether the seller has looked for the same file in its own system."""
 
-    def get_file(self, index: int) -> Entry:
+    def get_file(self, index: int) -> ManifestEntry:
         if index >= len(self.entries) or not self.entries[index].recipe:
             raise InvalidSchema(f"the listing has no file with the number {index}")
         return self.entries[index]
@@ -47,7 +53,7 @@ class Listing(ListedTree):
         total = 0
         for other in self.children[folder].values():
             entry = self.entries[other]
-            size = count_bytes(entry.content) if entry.kind is Kind.FILE else 0
+            size = count_bytes(entry.content) if entry.kind is EntryKind.FILE else 0
             if other != index and 0 < size <= _NEIGHBOUR_BYTES_MAX:
                 neighbours.append(other)
                 if (total := total + size) > _NEIGHBOURS_BYTES_MAX:

@@ -16,12 +16,12 @@ import msgspec
 
 from econode.exec.formats.container_paths import find_part_obstacle
 from econode.exec.formats.manifest import ENTRIES_MAX, check_size, split_keys
-from econode.exec.formats.system_messages import Block, SystemPart
+from econode.exec.formats.system_messages import SystemBlock, SystemPart
 from econode.machine.syncing import write_atomic
 from identity.errors import InvalidBytes, InvalidSchema
 from node.exec.system import whole_trees
 from node.exec.system.contents import Contents, count_disk_bytes
-from node.exec.system.listing import Listing, name_content
+from node.exec.system.listing import SystemListing, name_content
 from node.sandbox import folders
 
 _LOADED_MAX = 1_000
@@ -46,8 +46,8 @@ class SystemStore:
         self._lock = threading.RLock()
         self.contents = Contents(folder)
         self._listing_sizes: dict[bytes, int] = {}
-        self._loaded: dict[bytes, Listing] = {}
-        self._alive = WeakValueDictionary[bytes, Listing]()
+        self._loaded: dict[bytes, SystemListing] = {}
+        self._alive = WeakValueDictionary[bytes, SystemListing]()
         """Also those that only runs still use."""
         self._trees: dict[bytes, _TreeNote] = {}
         self._held = Counter[bytes]()
@@ -98,7 +98,7 @@ class SystemStore:
     def has_listing(self, part: SystemPart) -> bool:
         return part.listing_id in self._listing_sizes
 
-    def adopt(self, part: SystemPart) -> Listing:
+    def adopt(self, part: SystemPart) -> SystemListing:
         """A part's listing, whose chunks the buyer has sent unless it is stored here."""
         if flaw := find_part_obstacle(os.fsdecode(part.target)):
             raise InvalidSchema(flaw)
@@ -109,13 +109,13 @@ class SystemStore:
                     return self.find(part.listing_id)
             check_size(part.listing)
             data = b"".join(self._read_chunks(split_keys(part.listing)))
-            listing = Listing(part.listing_id, data)
+            listing = SystemListing(part.listing_id, data)
             write_atomic(self._locate_listing(listing.id), data)
             self._listing_sizes[listing.id] = len(data)
             self._keep_loaded(listing)
             return listing
 
-    def find(self, id_: bytes) -> Listing:
+    def find(self, id_: bytes) -> SystemListing:
         with self._lock:
             if id_ not in self._listing_sizes:
                 raise InvalidSchema("it no longer has your system's listing; run the command again")
@@ -127,10 +127,10 @@ class SystemStore:
     def _locate_listing(self, id_: bytes) -> Path:
         return self._folder / "listings" / id_.hex()
 
-    def _read_listing(self, id_: bytes) -> Listing:
-        return Listing(id_, self._locate_listing(id_).read_bytes())
+    def _read_listing(self, id_: bytes) -> SystemListing:
+        return SystemListing(id_, self._locate_listing(id_).read_bytes())
 
-    def _keep_loaded(self, listing: Listing) -> None:
+    def _keep_loaded(self, listing: SystemListing) -> None:
         """Keep the listings that were used last. Runs go on with those that are dropped."""
         loaded = self._loaded
         loaded.pop(listing.id, None)
@@ -147,17 +147,17 @@ class SystemStore:
 
     # --- files ------------------------------------------------------------------------------------
 
-    def count_needed_bytes(self, files: Iterable[tuple[Listing, int]]) -> int:
+    def count_needed_bytes(self, files: Iterable[tuple[SystemListing, int]]) -> int:
         entries = {x.content: x for x in (listing.get_file(index) for listing, index in files)}
         return sum(map(self.contents.count_needed_bytes, entries.values()))
 
-    def put(self, blocks: Sequence[Block], listings: Sequence[Listing]) -> None:
+    def put(self, blocks: Sequence[SystemBlock], listings: Sequence[SystemListing]) -> None:
         with self._lock:
             for block, listing in zip(blocks, listings, strict=True):
                 entry = listing.get_file(block.file.index)
                 self.contents.put_block(entry, block.number, block.data)
 
-    def obtain(self, listing: Listing, index: int, target: bytes) -> bool:
+    def obtain(self, listing: SystemListing, index: int, target: bytes) -> bool:
         """Whether a file is stored, after looking for the same one in this machine's system."""
         entry = listing.get_file(index)
         with self._lock:
@@ -166,12 +166,12 @@ class SystemStore:
             path = os.fsdecode(os.path.join(target, entry.path))
             return not listing.is_compared[index] and self._compare(listing, index, path)
 
-    def _compare(self, listing: Listing, index: int, path: str) -> bool:
+    def _compare(self, listing: SystemListing, index: int, path: str) -> bool:
         is_same = self.contents.copy_own(listing.entries[index], path)
         listing.is_compared[index] = not is_same
         return is_same
 
-    def list_lacking(self, listing: Listing) -> Iterator[int]:
+    def list_lacking(self, listing: SystemListing) -> Iterator[int]:
         """One index for each content that has not arrived."""
         seen = set[bytes]()
         for index, entry in enumerate(listing.entries):
@@ -185,7 +185,7 @@ class SystemStore:
         path = self._folder / "trees" / id_.hex()
         return path if id_ in self._trees and path.is_dir() else None
 
-    def write_tree(self, listing: Listing, target: bytes, bytes_max: int) -> Path:
+    def write_tree(self, listing: SystemListing, target: bytes, bytes_max: int) -> Path:
         """The tree of a part that lacks no file. It replaces idle ones for the same `target`."""
         with self._lock:
             if tree := self.find_tree(listing.id):

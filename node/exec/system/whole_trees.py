@@ -9,9 +9,9 @@ import os
 import shutil
 from pathlib import Path
 
-from econode.exec.formats.manifest import Entry, Kind, count_bytes
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes
 from node.exec.system.contents import DISK_BLOCK_BYTES, Contents, count_disk_bytes
-from node.exec.system.listing import Listing
+from node.exec.system.listing import SystemListing
 from node.sandbox.containers.spec import get_container_uid_gid
 
 _NAME_BYTES = 512
@@ -20,13 +20,15 @@ _INLINE_BYTES_MAX = 59
 """A link with a longer target takes a block."""
 
 
-def _count_frame_bytes(listing: Listing) -> int:
+def _count_frame_bytes(listing: SystemListing) -> int:
     """The room for the names, folders and links."""
-    links = sum(x.kind is Kind.LINK and len(x.content) > _INLINE_BYTES_MAX for x in listing.entries)
+    links = sum(
+        x.kind is EntryKind.LINK and len(x.content) > _INLINE_BYTES_MAX for x in listing.entries
+    )
     return len(listing.entries) * _NAME_BYTES + (len(listing.children) + links) * DISK_BLOCK_BYTES
 
 
-def estimate_tree_bytes(listing: Listing) -> int:
+def estimate_tree_bytes(listing: SystemListing) -> int:
     """The room that a tree takes besides the contents, unless older trees share them."""
     total = _count_frame_bytes(listing)
     versions: dict[bytes, tuple[int, int]] = {}
@@ -37,16 +39,16 @@ def estimate_tree_bytes(listing: Listing) -> int:
     return total
 
 
-def write_tree(listing: Listing, contents: Contents, top: Path, bytes_max: int) -> int:
+def write_tree(listing: SystemListing, contents: Contents, top: Path, bytes_max: int) -> int:
     """Create the folder `top`, and return the room that it takes. Raises OSError."""
     total = _count_frame_bytes(listing)
     prefix = bytes(top) + b"/"
     _make_folder(prefix)
     for entry in listing.entries:
         path = prefix + entry.path
-        if entry.kind is Kind.FOLDER:
+        if entry.kind is EntryKind.FOLDER:
             _make_folder(path)
-        elif entry.kind is Kind.LINK:
+        elif entry.kind is EntryKind.LINK:
             os.symlink(entry.content, path)
         elif not entry.content:
             os.close(os.open(path, os.O_CREAT | os.O_EXCL, 0o600))
@@ -57,7 +59,7 @@ def write_tree(listing: Listing, contents: Contents, top: Path, bytes_max: int) 
             shutil.copyfile(contents.locate(entry), path)
             _set_version(path, entry)
     for entry in listing.entries:
-        if entry.kind is Kind.FOLDER:
+        if entry.kind is EntryKind.FOLDER:
             os.utime(prefix + entry.path, ns=(entry.modified_ns, entry.modified_ns))
     return total
 
@@ -74,13 +76,13 @@ def _give_away(path: bytes | str) -> None:
         os.chown(path, *owner)
 
 
-def _set_version(path: bytes | str, entry: Entry) -> None:
+def _set_version(path: bytes | str, entry: ManifestEntry) -> None:
     _give_away(path)
     os.chmod(path, entry.mode | 0o444)
     os.utime(path, ns=(entry.modified_ns, entry.modified_ns))
 
 
-def _link(entry: Entry, contents: Contents, path: bytes) -> bool:
+def _link(entry: ManifestEntry, contents: Contents, path: bytes) -> bool:
     source = contents.locate(entry)
     try:
         status = os.stat(source)

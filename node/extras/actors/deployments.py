@@ -22,7 +22,7 @@ from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.services.orders import order, require_rules
 from protocols.extras.actors.deployment import NAME_PATTERN, NAME_RULE, PEERS_MAX, Deployment
-from protocols.extras.actors.records import Program
+from protocols.extras.actors.records import ActorProgram
 from protocols.ledger.named_rules import SINCE
 
 DEPLOY_S = 40.0
@@ -142,7 +142,7 @@ class DeploymentService:
             )
         source = wanted.source or ""
         url = wanted.url or ""
-        given = Program(source, wanted.file, wanted.class_name, url, is_exact=bool(source))
+        given = ActorProgram(source, wanted.file, wanted.class_name, url, is_exact=bool(source))
         program = check_size("the program", msgspec.json.encode(given))
         effect = await self._actors.try_program(wanted.name, program)
         if effect.outcome != "done":

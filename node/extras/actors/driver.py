@@ -1,11 +1,11 @@
 """Connects the protocol that replicates actors (stateful programs) to this node's network, disk and
 worker processes.
 
-The driver feeds inputs to the protocol's state machine, `Host`, and carries out the steps that
-`Host` returns. Actors are replicated in groups, and the nodes that store a group are its hosts. The
-one host that runs the group's code is its holder. It needs a fence (fencing token), a number that
-outranks those of earlier holders. Vows are messages that promise that something is stored, so they
-are sent only after a disk sync.
+The driver feeds inputs to the protocol's state machine, `ActorHost`, and carries out the steps that
+`ActorHost` returns. Actors are replicated in groups, and the nodes that store a group are its
+hosts. The one host that runs the group's code is its holder. It needs a fence (fencing token), a
+number that outranks those of earlier holders. Vows are messages that promise that something is
+stored, so they are sent only after a disk sync.
 
 Inputs that arrive during a sync are handled together after it, and share the next sync. A disk
 failure restarts the hosting, as after a crash; the rest of the node goes on.
@@ -26,8 +26,8 @@ from crdt.facts import CellEnded, CellWritten
 from identity import cbor
 from identity.errors import EconodeError
 from node.agents.work.limits import METHOD_SECONDS, read_method_limits
-from node.extras.actors.registry import FENCE_CELL, PREFIX, Registry
-from node.extras.actors.runner import Job, Replied, Runner
+from node.extras.actors.registry import FENCE_CELL, PREFIX, ActorRegistry
+from node.extras.actors.runner import ActorJob, ActorRunner, Replied
 from node.extras.actors.spares import LAG_S, Sends, Spares
 from node.extras.actors.store import ActorStore
 from node.logger.lines import about
@@ -36,8 +36,8 @@ from node.place import NodeContext
 from node.text.causes import name_cause
 from protocols.bounded import put_newest
 from protocols.extras.actors.deployment import ActorAddress, Deployment, compute_id
-from protocols.extras.actors.group import Group
-from protocols.extras.actors.host import TIMER_MS, Host
+from protocols.extras.actors.group import HostedGroup
+from protocols.extras.actors.host import TIMER_MS, ActorHost
 from protocols.extras.actors.messages import (
     VALUE_BYTES_MAX,
     AboutActors,
@@ -47,9 +47,9 @@ from protocols.extras.actors.messages import (
     GroupStored,
     pack,
 )
-from protocols.extras.actors.records import PROGRAM, Effect, Letter, Message, Run
-from protocols.extras.actors.step import Setting
-from protocols.step import Certified, Executed, Transferred
+from protocols.extras.actors.records import PROGRAM, ActorRun, Effect, Letter, MailboxMessage
+from protocols.extras.actors.step import ActorSetting
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.actors")
 
@@ -63,7 +63,7 @@ AGAIN_S = 1.0
 AGAIN_S_MAX = 60.0
 LEAVE_S_MAX = 1.0
 
-Input = Callable[[Host], None]
+Input = Callable[[ActorHost], None]
 
 
 class Actors:
@@ -77,8 +77,8 @@ class Actors:
         self._node = node
         self._scratch = scratch
         self._on_peers = on_peers
-        self.registry = Registry(node)
-        self.groups: dict[bytes, Group] = {}
+        self.registry = ActorRegistry(node)
+        self.groups: dict[bytes, HostedGroup] = {}
         """The hosted groups by id. Read-only outside the driver."""
         self.messages = 0
         self._inputs: list[Input] = []
@@ -103,7 +103,7 @@ class Actors:
         self._owners: set[bytes] = set()
         self._programs: dict[bytes, bytes] = {}
         self._troubles: dict[str, str] = {}
-        self._without_fence: list[Group] = []
+        self._without_fence: list[HostedGroup] = []
         self._fence_wanted = trio.Event()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -113,7 +113,7 @@ class Actors:
         node.driver.add_listener(node.main_id, self)
         async with trio.open_nursery() as nursery:
             limits = read_method_limits(node.config)
-            self._runner = Runner(nursery, limits, self._scratch, self._ask_other, self._hurry)
+            self._runner = ActorRunner(nursery, limits, self._scratch, self._ask_other, self._hurry)
             nursery.start_soon(self._draw_fences)
             nursery.start_soon(self._keep_time)
             nursery.start_soon(self._release_spares)
@@ -154,7 +154,7 @@ class Actors:
         else:
             self._hurry()
 
-    def _take(self, peer: bytes, parts: Iterable[AnyPart], host: Host) -> None:
+    def _take(self, peer: bytes, parts: Iterable[AnyPart], host: ActorHost) -> None:
         began = trio.current_time()
         for part in parts:
             host.handle(peer, part)
@@ -163,7 +163,7 @@ class Actors:
                 self._spares.note_stored(peer, part)
         self._node.transport.inbound.charge(peer, trio.current_time() - began)
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         cells: list[CellWritten | CellEnded] = executed.find(CellWritten, CellEnded)
         names = (fact.name for fact in cells if fact.owner in self._owners)
         if any(name.startswith(PREFIX) and name != FENCE_CELL for name in names):
@@ -175,7 +175,7 @@ class Actors:
     def on_certified(self, certified: Certified) -> None:
         """Nothing to do: deployments change only with executed batches."""
 
-    def _follow(self, host: Host) -> None:
+    def _follow(self, host: ActorHost) -> None:
         self._owners = self.registry.list_owners()
         host.follow(self.registry.list_deployments(self._owners))
         fellows = {peer for group in host.groups.values() for peer in group.deployment.all_hosts}
@@ -199,7 +199,7 @@ class Actors:
             await has_answer.wait()
         return answers[-1]
 
-    def _ask_other(self, run: Run, letter: Letter, replied: Replied) -> None:
+    def _ask_other(self, run: ActorRun, letter: Letter, replied: Replied) -> None:
         """Call another actor on behalf of a running method.
 
         The call's id is derived from the message that the method is handling. So if the method runs
@@ -226,8 +226,10 @@ class Actors:
         me = self._node.key.public
         id_ = compute_id(program)
         effects = list[Effect]()
-        run = Run(b"", 0, ActorAddress(me, name, ""), id_, b"", b"", Message(b"", me, "", b""))
-        await self._runner.run_alone(Job(run, {id_: program}, effects.append))
+        run = ActorRun(
+            b"", 0, ActorAddress(me, name, ""), id_, b"", b"", MailboxMessage(b"", me, "", b"")
+        )
+        await self._runner.run_alone(ActorJob(run, {id_: program}, effects.append))
         return effects[0]
 
     async def leave(self) -> None:
@@ -245,8 +247,8 @@ class Actors:
     async def _drive(self, store: ActorStore) -> None:
         node = self._node
         reads = (self.registry.find, self.registry.count_paid)
-        setting = Setting(node.key.public, store, *reads, random.randrange, read_timer_ms())
-        host = Host(setting)
+        setting = ActorSetting(node.key.public, store, *reads, random.randrange, read_timer_ms())
+        host = ActorHost(setting)
         self.groups = host.groups
         self._inputs.insert(0, self._follow)
         self._vows = []
@@ -299,7 +301,7 @@ class Actors:
             self._timer_set = trio.Event()
             self._post(lambda _: None)
 
-    def _step(self, host: Host, store: ActorStore) -> None:
+    def _step(self, host: ActorHost, store: ActorStore) -> None:
         setting = host.setting
         now_ms = setting.now_ms = read_timer_ms()
         if now_ms >= self._dated_ms + TIMER_MS:
@@ -374,7 +376,7 @@ class Actors:
             put_newest(self._node.actor_peers, peer, is_fellow, DIALLED_MAX)
             self._on_peers()
 
-    def _start(self, host: Host, run: Run) -> None:
+    def _start(self, host: ActorHost, run: ActorRun) -> None:
         group = host.groups.get(run.group)
         if group is None or group.holder is None or group.holder.fence != run.fence:
             return
@@ -388,7 +390,7 @@ class Actors:
             self._inputs.append(lambda now: now.on_effect(run, effect))
 
         self.messages += 1
-        self._runner.start(Job(run, programs, then))
+        self._runner.start(ActorJob(run, programs, then))
 
     async def _draw_fences(self) -> None:
         """Get fencing tokens from the committee for the groups that this node is about to run.
@@ -399,7 +401,7 @@ class Actors:
             self._fence_wanted = trio.Event()
             groups = self._without_fence
             self._without_fence = []
-            self._post(partial(Host.on_fence, groups=groups, fence=await self._draw_fence()))
+            self._post(partial(ActorHost.on_fence, groups=groups, fence=await self._draw_fence()))
 
     async def _draw_fence(self) -> int:
         pause_s = AGAIN_S
@@ -422,7 +424,7 @@ def _encode(message: AboutActors) -> bytes:
     return cbor.encode_ordered(msgspec.to_builtins(message, builtin_types=(bytes,)))
 
 
-def _take_own(parts: Iterable[AnyPart], host: Host) -> None:
+def _take_own(parts: Iterable[AnyPart], host: ActorHost) -> None:
     for part in parts:
         host.handle(host.setting.me, part)
 

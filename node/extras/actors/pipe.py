@@ -3,28 +3,28 @@ sent over pipes, each prefixed with its length."""
 
 import msgspec
 
-from protocols.extras.actors.records import Effect, Letter, Run
+from protocols.extras.actors.records import ActorRun, Effect, Letter
 
 
 class _Told(msgspec.Struct, frozen=True, array_like=True, tag=True):
     number: int
 
 
-class Start(_Told, frozen=True):
+class StartTurn(_Told, frozen=True):
     """Tells a worker process to run an actor's program on one message.
 
     `programs` holds, by id, the code that this run needs and the worker has not been sent yet.
     """
 
-    run: Run
+    run: ActorRun
     programs: dict[bytes, bytes]
 
 
-class Ended(_Told, frozen=True):
+class TurnEnded(_Told, frozen=True):
     effect: Effect
 
 
-class Ask(_Told, frozen=True):
+class ActorCallRequest(_Told, frozen=True):
     """A worker's request that the node call another actor, on behalf of a running method that waits
     for the reply.
 
@@ -35,16 +35,16 @@ class Ask(_Told, frozen=True):
     letter: Letter
 
 
-class Reply(_Told, frozen=True):
+class NestedCallReply(_Told, frozen=True):
     is_done: bool
     value: bytes
 
 
-read_of_node = msgspec.msgpack.Decoder(Start | Reply).decode
-read_of_worker = msgspec.msgpack.Decoder(Ended | Ask).decode
+read_of_node = msgspec.msgpack.Decoder(StartTurn | NestedCallReply).decode
+read_of_worker = msgspec.msgpack.Decoder(TurnEnded | ActorCallRequest).decode
 
 
-def frame(told: Start | Ended | Ask | Reply) -> bytes:
+def frame(told: StartTurn | TurnEnded | ActorCallRequest | NestedCallReply) -> bytes:
     data = msgspec.msgpack.encode(told)
     return len(data).to_bytes(4) + data
 

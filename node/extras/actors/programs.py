@@ -24,7 +24,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from protocols.extras.actors.deployment import ActorAddress, split_address
 from protocols.extras.actors.effects import TOPIC_BYTES_MAX, WILDCARD_MARK
 from protocols.extras.actors.messages import METHOD_CHARS_MAX
-from protocols.extras.actors.records import Arguments, Effect, Letter, Program, Run, Timer
+from protocols.extras.actors.records import ActorProgram, ActorRun, Arguments, Effect, Letter, Timer
 
 PRINTED_CHARS_MAX = 32_000
 TIMER_S_MAX = 100 * 366 * 86_400
@@ -38,19 +38,19 @@ class Mistake(Exception):
     is reported without a traceback."""
 
 
-class Unavailable(Exception):
+class ActorUnavailable(Exception):
     """A temporary failure to run an actor's method: the call may succeed later, or on another
     node."""
 
 
-class Turn:
+class TurnEffects:
     """Collects the side effects of an actor's method while it handles one message: outgoing
     messages, published events, timers and printed output.
 
     Changes of the actor's state are not included. See `econode.actor.Turn`.
     """
 
-    def __init__(self, run: Run, ask: Callable[[Letter], Awaitable[bytes]]) -> None:
+    def __init__(self, run: ActorRun, ask: Callable[[Letter], Awaitable[bytes]]) -> None:
         self._run = run
         self._ask = ask
         self.key = run.actor.key
@@ -127,7 +127,7 @@ class Turn:
         return ActorAddress(parse_peer_id(owner) if owner else self._run.actor.owner, name, key)
 
 
-TURN: ContextVar[Turn | None] = ContextVar("turn", default=None)
+TURN: ContextVar[TurnEffects | None] = ContextVar("turn", default=None)
 
 
 def _check(method: str) -> str:
@@ -158,7 +158,7 @@ class ClassProgram:
     Creating an instance executes the file, which may raise anything.
     """
 
-    def __init__(self, program: Program, id_: bytes) -> None:
+    def __init__(self, program: ActorProgram, id_: bytes) -> None:
         module = types.ModuleType(f"actor_{id_.hex()}")
         sys.modules[module.__name__] = module
         file = f"{program.file}@{id_.hex()[:8]}"
@@ -210,7 +210,7 @@ class ClassProgram:
                 )
         return self._dump(actor)
 
-    async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
+    async def run(self, run: ActorRun, state: bytes, turn: TurnEffects) -> tuple[bytes, bytes]:
         """Call the method that the message names; return the encoded reply and the new state."""
         name = run.message.method
         is_owner = run.message.caller == run.actor.owner
@@ -288,7 +288,7 @@ class ClassProgram:
         return state
 
 
-def _choose_class(module: types.ModuleType, program: Program) -> type[Actor]:
+def _choose_class(module: types.ModuleType, program: ActorProgram) -> type[Actor]:
     classes = inspect.getmembers(module, inspect.isclass)
     found = {name: each for name, each in classes if issubclass(each, Actor) and each != Actor}
     if program.class_name in found or (len(found) == 1 and not program.class_name):
@@ -324,7 +324,7 @@ class UrlProgram:
     """The code of an actor (a stateful program), given as the URL of an HTTP service. The service
     receives the actor's state and a message, and returns the outcome."""
 
-    def __init__(self, program: Program) -> None:
+    def __init__(self, program: ActorProgram) -> None:
         import httpx
 
         from econode.client.authorities import make_context
@@ -339,7 +339,7 @@ class UrlProgram:
     def migrate(self, state: bytes) -> bytes:
         return state
 
-    async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
+    async def run(self, run: ActorRun, state: bytes, turn: TurnEffects) -> tuple[bytes, bytes]:
         import httpx
 
         if run.message.method.startswith("_") and run.message.caller != run.actor.owner:
@@ -358,9 +358,9 @@ class UrlProgram:
             async with httpx.AsyncClient(verify=self._trust, trust_env=False, timeout=None) as http:
                 answer = await http.post(self._url, json=asked)
         except httpx.TransportError as error:
-            raise Unavailable(f"the actor's HTTP service cannot be reached: {error}") from None
+            raise ActorUnavailable(f"the actor's HTTP service cannot be reached: {error}") from None
         if not answer.is_success:
-            kind = Unavailable if answer.status_code in (429, 502, 503, 504) else Mistake
+            kind = ActorUnavailable if answer.status_code in (429, 502, 503, 504) else Mistake
             raise kind(
                 f"the actor's HTTP service answered {answer.status_code}: {answer.text[:500]}"
             )
@@ -380,15 +380,15 @@ class UrlProgram:
 @cache
 def _open(id_: bytes, text: bytes) -> ClassProgram | UrlProgram:
     try:
-        program = msgspec.json.decode(text, type=Program)
+        program = msgspec.json.decode(text, type=ActorProgram)
         if program.url:
             return UrlProgram(program)
         return ClassProgram(program, id_)
     except BaseException as error:  # loading runs the owner's code, which may raise anything
-        raise Unavailable(f"the program cannot be loaded: {_describe(error)}") from None
+        raise ActorUnavailable(f"the program cannot be loaded: {_describe(error)}") from None
 
 
-async def run_message(run: Run, programs: dict[bytes, bytes], turn: Turn) -> Effect:
+async def run_message(run: ActorRun, programs: dict[bytes, bytes], turn: TurnEffects) -> Effect:
     """Run an actor's program on one message, and return the outcome with its side effects.
 
     A message without an id only loads the program; the reply then lists its methods.
@@ -400,7 +400,7 @@ async def run_message(run: Run, programs: dict[bytes, bytes], turn: Turn) -> Eff
         if not run.message.id:
             return Effect("done", msgspec.json.encode(program.methods))
         reply, state = await program.run(run, state, turn)
-    except Unavailable as error:
+    except ActorUnavailable as error:
         return Effect("unavailable", str(error).encode(errors="replace"), turn.printed)
     except BaseException as error:  # the owner's code may raise anything, SystemExit too
         turn.note("".join(traceback.format_list(_list_own_frames(error))))
@@ -410,7 +410,7 @@ async def run_message(run: Run, programs: dict[bytes, bytes], turn: Turn) -> Eff
 
 
 def _migrate(
-    run: Run, programs: dict[bytes, bytes], turn: Turn
+    run: ActorRun, programs: dict[bytes, bytes], turn: TurnEffects
 ) -> tuple[ClassProgram | UrlProgram | None, bytes]:
     newer = _open(run.newer, programs[run.newer])
     try:

@@ -13,7 +13,7 @@ from node.place import NodeContext
 from protocols.extras.actors import signed
 from protocols.extras.actors.deployment import ActorAddress, Deployment
 from protocols.ledger.cells import rules
-from protocols.ledger.cells.store import Cells
+from protocols.ledger.cells.store import CellStore
 from protocols.ledger.operations.cells import WriteCell
 
 PREFIX = rules.ACTORS
@@ -27,7 +27,7 @@ _CONSENT = f"{PREFIX}for/"
 _open_deployment = lru_cache(1_024)(signed.open_deployment)
 
 
-class Registry:
+class ActorRegistry:
     """Reads from the committee's state which actors (replicated stateful programs) are deployed,
     and builds the requests that change these records."""
 
@@ -36,7 +36,7 @@ class Registry:
         self._me = node.key.public
 
     @property
-    def _cells(self) -> Cells:
+    def _cells(self) -> CellStore:
         return self._node.main.chain.state.books.cells
 
     def find(self, owner: bytes, name: str) -> Deployment | None:

@@ -18,11 +18,11 @@ import msgspec
 import trio
 
 import node
-from node.agents.work.executor import Limits
+from node.agents.work.executor import CallLimits
 from node.agents.work.worker_process import WorkerEnded, WorkerProcess
 from node.extras.actors import pipe
 from node.network.links.framing import FrameSplitter, FrameViolation
-from protocols.extras.actors.records import Effect, Letter, Run
+from protocols.extras.actors.records import ActorRun, Effect, Letter
 
 IDLE_S = 60.0
 GRACE_S = 3.0
@@ -33,18 +33,18 @@ LOOK_S = 1.0
 ALONE_MAX = 2
 _MAIN = (
     "import sys; sys.path.insert(0, sys.argv[1]); sys.path.append(sys.argv[2])\n"
-    "from node.extras.actors.worker import Worker; Worker(float(sys.argv[3])).serve()"
+    "from node.extras.actors.worker import ActorWorker; ActorWorker(float(sys.argv[3])).serve()"
 )
 
 Replied = Callable[[bool, bytes], None]
 """Callback for a call's outcome: whether it succeeded, and the reply or the error."""
-AskOther = Callable[[Run, Letter, Replied], None]
+AskOther = Callable[[ActorRun, Letter, Replied], None]
 """Calls another actor on behalf of a running method."""
 
 
 @dataclass(slots=True)
-class Job:
-    run: Run
+class ActorJob:
+    run: ActorRun
     programs: dict[bytes, bytes]
     then: Callable[[Effect], None]
     began_at: float = 0.0
@@ -55,7 +55,7 @@ class _Shift:
     """One worker process that runs actors' methods, from its start to its exit."""
 
     is_alone: bool
-    jobs: dict[int, Job] = field(default_factory=dict)
+    jobs: dict[int, ActorJob] = field(default_factory=dict)
     programs: set[bytes] = field(default_factory=set)
     unsent: list[bytes] = field(default_factory=list)
     news: trio.Event = field(default_factory=trio.Event)
@@ -75,22 +75,22 @@ class _Shift:
             self.news.set()
 
     def reply(self, number: int, is_done: bool, value: bytes) -> None:
-        self.unsent.append(pipe.frame(pipe.Reply(number, is_done, value)))
+        self.unsent.append(pipe.frame(pipe.NestedCallReply(number, is_done, value)))
 
 
-class Runner:
+class ActorRunner:
     """Starts worker processes, and passes them the method calls that actors (stateful programs)
     must handle.
 
     The workers end with `nursery`. Jobs and replies are sent to them at the next `flush`. When a
     worker's messages arrive, the runner calls `ask_other` for each call to another actor and
-    `Job.then` for each finished job, and then `on_told` once.
+    `ActorJob.then` for each finished job, and then `on_told` once.
     """
 
     def __init__(
         self,
         nursery: trio.Nursery,
-        limits: Limits,
+        limits: CallLimits,
         scratch: Path,
         ask_other: AskOther,
         on_told: Callable[[], None],
@@ -105,7 +105,7 @@ class Runner:
         self._alone = trio.CapacityLimiter(ALONE_MAX)
         self._numbers = count()
 
-    def start(self, job: Job) -> None:
+    def start(self, job: ActorJob) -> None:
         name = (job.run.actor.owner, job.run.actor.name)
         if name not in self._shifts:
             self._shifts[name] = _Shift(is_alone=False)
@@ -117,7 +117,7 @@ class Runner:
             if shift.unsent:
                 shift.flush()
 
-    async def run_alone(self, job: Job) -> None:
+    async def run_alone(self, job: ActorJob) -> None:
         async with self._alone:
             shift = _Shift(is_alone=True)
             self._give(shift, job)
@@ -139,19 +139,19 @@ class Runner:
                 self._nursery.start_soon(self.run_alone, job)
         self._on_told()
 
-    def _fail(self, shift: _Shift, job: Job) -> None:
+    def _fail(self, shift: _Shift, job: ActorJob) -> None:
         ended = f"its process ended: {shift.end}".encode()
         job.then(Effect("failed", ended if shift.end else pipe.tell_late(self._limits.wall_s)))
 
-    def _give(self, shift: _Shift, job: Job) -> None:
+    def _give(self, shift: _Shift, job: ActorJob) -> None:
         number = next(self._numbers)
         shift.jobs[number] = job
         shift.used_at = job.began_at = trio.current_time()
         lacking = {id_: text for id_, text in job.programs.items() if id_ not in shift.programs}
         shift.programs.update(lacking)
-        shift.unsent.append(pipe.frame(pipe.Start(number, job.run, lacking)))
+        shift.unsent.append(pipe.frame(pipe.StartTurn(number, job.run, lacking)))
 
-    def _is_late(self, job: Job) -> bool:
+    def _is_late(self, job: ActorJob) -> bool:
         return trio.current_time() - job.began_at > self._limits.wall_s + GRACE_S
 
     async def _run(self, shift: _Shift) -> None:
@@ -201,7 +201,7 @@ class Runner:
         try:
             while shift.jobs or not shift.is_alone:
                 for told in map(pipe.read_of_worker, splitter.feed(await process.receive())):
-                    if isinstance(told, pipe.Ask):
+                    if isinstance(told, pipe.ActorCallRequest):
                         self._answer(shift, told)
                     elif job := shift.jobs.pop(told.number, None):
                         job.then(told.effect)
@@ -210,7 +210,7 @@ class Runner:
             shift.end = str(error)
         nursery.cancel_scope.cancel()
 
-    def _answer(self, shift: _Shift, ask: pipe.Ask) -> None:
+    def _answer(self, shift: _Shift, ask: pipe.ActorCallRequest) -> None:
         if job := shift.jobs.get(ask.run):
             self._ask_other(job.run, ask.letter, partial(shift.reply, ask.number))
         else:

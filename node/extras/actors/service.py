@@ -19,7 +19,7 @@ from node.schemas.operations import Executed
 from node.services.orders import order_fact
 from protocols.extras.actors.deployment import ActorAddress, Deployment, compute_id, split_address
 from protocols.extras.actors.messages import VALUE_BYTES_MAX, ActorAnswer, ActorCall, Verb
-from protocols.extras.actors.records import Arguments, GroupStatus, Reading
+from protocols.extras.actors.records import ActorReading, Arguments, GroupStatus
 from protocols.ledger.cells.rules import NAMES
 from protocols.ledger.operations.cells import Prepay
 
@@ -64,7 +64,7 @@ class ActorService:
     async def read(self, address: str) -> schemas.ActorState:
         found, actor = self._find(address)
         answer = await self.ask_group(found, found.find_group(actor.key), "read", key=actor.key)
-        told = msgspec.structs.asdict(_decode(answer.value, Reading))
+        told = msgspec.structs.asdict(_decode(answer.value, ActorReading))
         told["state"] = _decode(told["state"], dict)
         told["log"] = tuple(schemas.ActorLine(*line) for line in told["log"])
         return schemas.ActorState(holder=name_holder(answer), fence=answer.fence, **told)

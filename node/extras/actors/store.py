@@ -24,7 +24,7 @@ from node.machine.sync_time import SyncTime
 from node.machine.write_ahead import reserve_log
 from protocols.extras.actors.messages import GroupRow
 from protocols.extras.actors.records import dump, load
-from protocols.extras.actors.step import Standing
+from protocols.extras.actors.step import PaxosState
 
 VERSION = 2
 RECENT_BYTES_MAX = 64 * 1024
@@ -43,7 +43,7 @@ _TABLES = (
 
 
 class _Changes(msgspec.Struct, array_like=True):
-    standings: dict[bytes, Standing] = {}
+    standings: dict[bytes, PaxosState] = {}
     rows: dict[tuple[bytes, bytes], GroupRow] = {}
     """The rows that wait to be written, by the id of their group and their key."""
 
@@ -51,7 +51,7 @@ class _Changes(msgspec.Struct, array_like=True):
 class ActorStore:
     """Stores this node's replicas of actors (stateful programs) in SQLite.
 
-    It implements `protocols.extras.actors.step.Store`. Methods raise sqlite3.Error, OSError,
+    It implements `protocols.extras.actors.step.ActorStorage`. Methods raise sqlite3.Error, OSError,
     InvalidSchema and Problem.
     """
 
@@ -114,11 +114,11 @@ class ActorStore:
         if "_db" in vars(self):
             self._db.close()
 
-    def list_standings(self) -> dict[bytes, Standing]:
+    def list_standings(self) -> dict[bytes, PaxosState]:
         found = self._fold().execute("SELECT * FROM standings") if self._path.exists() else ()
-        return {group: load(data, Standing) for group, data in found}
+        return {group: load(data, PaxosState) for group, data in found}
 
-    def save(self, group: bytes, standing: Standing) -> None:
+    def save(self, group: bytes, standing: PaxosState) -> None:
         self._recent.standings[group] = self._unsynced.standings[group] = standing
 
     def get(self, group: bytes, key: bytes) -> bytes | None:

@@ -20,7 +20,7 @@ from itertools import count
 
 from econode.errors import ActorFailed
 from node.extras.actors import pipe
-from node.extras.actors.programs import TURN, Turn, run_message
+from node.extras.actors.programs import TURN, TurnEffects, run_message
 from node.network.links.framing import FRAME_BYTES_MAX, FrameSplitter
 from protocols.extras.actors.records import Effect, Letter
 
@@ -45,7 +45,7 @@ class _Log(io.TextIOBase):
         return len(text)
 
 
-class Worker:
+class ActorWorker:
     def __init__(self, seconds_max: float) -> None:
         self._seconds_max = seconds_max
         self._input = os.dup(0)
@@ -57,7 +57,7 @@ class Worker:
         sys.stdout = sys.stderr = _Log()
         threading.stack_size(STACK_BYTES)
         self._programs: dict[bytes, bytes] = {}
-        self._waiting: deque[pipe.Start] = deque()
+        self._waiting: deque[pipe.StartTurn] = deque()
         self._taken_at = 0.0
         self._loops: list[Loop] = []
         self._woken: set[Loop] = set()
@@ -72,7 +72,7 @@ class Worker:
         reaches 0, no further output is expected soon, so the output is flushed at once.
         """
         self._tasks: set[asyncio.Task[None]] = set()
-        self._asked: dict[int, asyncio.Future[pipe.Reply]] = {}
+        self._asked: dict[int, asyncio.Future[pipe.NestedCallReply]] = {}
         self._is_flush_due = False
         self._numbers = count()
 
@@ -109,19 +109,19 @@ class Worker:
                     loop.call_soon_threadsafe(self._hand_out, each)
         return True
 
-    def _take(self, frames: Iterable[bytes]) -> dict[Loop, list[pipe.Reply]]:
+    def _take(self, frames: Iterable[bytes]) -> dict[Loop, list[pipe.NestedCallReply]]:
         replies = defaultdict(list)
         self._unanswered = 0
         for told in map(pipe.read_of_node, frames):
             self._unanswered += 1
-            if isinstance(told, pipe.Start):
+            if isinstance(told, pipe.StartTurn):
                 self._programs.update(told.programs)
                 self._waiting.append(told)
             elif future := self._asked.get(told.number):
                 replies[future.get_loop()].append(told)
         return replies
 
-    def _hand_out(self, replies: list[pipe.Reply]) -> None:
+    def _hand_out(self, replies: list[pipe.NestedCallReply]) -> None:
         for reply in replies:
             if (future := self._asked.get(reply.number)) and not future.done():
                 future.set_result(reply)
@@ -169,31 +169,31 @@ class Worker:
         except IndexError:
             return
         self._taken_at = time.monotonic()
-        turn = Turn(start.run, partial(self._ask, start.number))
+        turn = TurnEffects(start.run, partial(self._ask, start.number))
         async with asyncio.timeout(self._seconds_max) as limit:
             effect = await run_message(start.run, self._programs, turn)
         if limit.expired():
             effect = Effect("failed", pipe.tell_late(self._seconds_max), effect.printed)
-        if not self._tell(pipe.Ended(start.number, effect)):
+        if not self._tell(pipe.TurnEnded(start.number, effect)):
             too_large = Effect("failed", b"its state, reply and messages are too large")
-            self._tell(pipe.Ended(start.number, too_large))
+            self._tell(pipe.TurnEnded(start.number, too_large))
 
     async def _ask(self, run: int, letter: Letter) -> bytes:
         number = next(self._numbers)
         future = self._asked[number] = asyncio.get_running_loop().create_future()
         try:
-            if not self._tell(pipe.Ask(number, run, letter)):
+            if not self._tell(pipe.ActorCallRequest(number, run, letter)):
                 raise ActorFailed(
                     letter.to.name, "the arguments are too large for a message between actors"
                 )
-            reply: pipe.Reply = await future
+            reply: pipe.NestedCallReply = await future
         finally:
             del self._asked[number]
         if not reply.is_done:
             raise ActorFailed(letter.to.name, reply.value.decode(errors="replace"))
         return reply.value
 
-    def _tell(self, told: pipe.Ended | pipe.Ask) -> bool:
+    def _tell(self, told: pipe.TurnEnded | pipe.ActorCallRequest) -> bool:
         """Send a message to the node; False if it is too large.
 
         The messages of one iteration of an event loop are flushed together.

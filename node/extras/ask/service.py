@@ -25,7 +25,7 @@ from node.tasks.capability_names import choose_capability, explain_pause, list_n
 from node.tasks.service import TaskService
 from node.tasks.specs import is_sealed_here
 from protocols.agents.strategies import compute_ask
-from protocols.extras.ask.choice import Request, Unfit, Way, choose
+from protocols.extras.ask.choice import AskRequest, Unfit, Way, choose
 from protocols.extras.ask.past import deserves_another, select_recent
 from protocols.extras.ask.words import explain
 from protocols.ledger.eligibility import list_eligible
@@ -134,7 +134,7 @@ class AskService:
         limits = (wanted.budget or U63_MAX, wanted.duration_ms or DURATION_MS)
         asked = (*limits, size, wanted.stakes, wanted.questions, sealed, wanted.budget is None)
         try:
-            choice, against = choose(rules, Request(node.key.public, *asked), ways)
+            choice, against = choose(rules, AskRequest(node.key.public, *asked), ways)
         except Unfit as unfit:
             raise Problem(
                 "no-rule-fits",

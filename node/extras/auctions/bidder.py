@@ -13,17 +13,17 @@ from node.extras.auctions.bid_book import BidBook
 from node.home import config
 from node.ledger.ledger import LedgerFull
 from node.logger.lines import about
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection
 from node.services import once
 from protocols.agents.strategies import STRATEGIES
-from protocols.extras.plan_auctions import Act, Trader
-from protocols.extras.wants import Want
+from protocols.extras.plan_auctions import Act, AuctionTrader
+from protocols.extras.wants import StandingOrder
 from protocols.ledger.operations.auctions import CommitAuctionBid
 from protocols.ledger.operations.operation import AnyBody
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.bidder")
 
@@ -50,7 +50,7 @@ class Bidder:
         self._place = place
         self._node = node = place.node
         self._book = book
-        self.trader = Trader(
+        self.trader = AuctionTrader(
             committee=place.committee,
             me=node.key.public,
             secret=secret,
@@ -71,7 +71,7 @@ class Bidder:
 
     # --- events from the consensus driver -----------------------------------------------------
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(AuctionEnded, AuctionCancelled):
             self._ended.append((fact.auction, self._count_won(fact)))
         if self._ended or self._place.chain.state.books.auctions:
@@ -90,7 +90,7 @@ class Bidder:
 
     # --- the user's own bids ------------------------------------------------------------------
 
-    async def bid(self, body: AnyBody, auction: bytes, bundles: Bundles) -> Ordered:
+    async def bid(self, body: AnyBody, auction: bytes, bundles: Bundles) -> SubmittedOperation:
         """Store a bid that the user placed, then submit it. Raises Problem, LedgerError."""
         await self._book.keep(self._place.id, auction, bundles, "")
         return await once.submit(self._place, body)
@@ -170,7 +170,7 @@ class Bidder:
         if ordered is not None:
             nursery.start_soon(self._await, act, ordered)
 
-    async def _await(self, act: Act, ordered: Ordered) -> None:
+    async def _await(self, act: Act, ordered: SubmittedOperation) -> None:
         auction = act.auction
         try:
             await ordered.wait()
@@ -275,13 +275,13 @@ def _is_seal(body: AnyBody) -> bool:
     return isinstance(body, CommitAuctionBid)
 
 
-def list_wants(settings: config.Config) -> list[Want]:
+def list_wants(settings: config.Config) -> list[StandingOrder]:
     """The goods that the node bids to buy (`[[want]]`) or sell (`[[sell]]`), from its config."""
     agent = settings.agent
     if not agent.enabled:
         return []
     wants = [
-        Want(
+        StandingOrder(
             name=name_trade("want", each.lots),
             direction="forward",
             lots=each.lots,
@@ -293,7 +293,7 @@ def list_wants(settings: config.Config) -> list[Want]:
         for each in settings.want
     ]
     return wants + [
-        Want(
+        StandingOrder(
             name=name_trade("sell", each.lots),
             direction="reverse",
             lots=each.lots,

@@ -62,7 +62,7 @@ async def fetch_delivery(place: Place, delivered: Delivered) -> bytes:
     )
 
 
-class Collector(Woken):
+class GoodsCollector(Woken):
     """Downloads, in the background, the files that this node bought at auction."""
 
     def __init__(self, place: Place) -> None:

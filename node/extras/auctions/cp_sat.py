@@ -9,7 +9,7 @@ count of steps, not by a clock.
 import importlib.util
 from collections.abc import Sequence
 
-from protocols.auction.combinatorial.bids import Problem, list_bits
+from protocols.auction.combinatorial.bids import WinnerProblem, list_bits
 
 DETERMINISTIC_TIME_MAX = 4.0
 """The limit on a search, in CP-SAT's deterministic unit of work. One unit takes about a second on
@@ -23,7 +23,7 @@ def is_installed() -> bool:
 
 
 def propose(
-    problem: Problem,
+    problem: WinnerProblem,
     values: Sequence[int],
     hint: Sequence[int],
     work: float = DETERMINISTIC_TIME_MAX,

@@ -5,7 +5,7 @@ from node.agents.agent import compute_agent_secret
 from node.api.committee_service import CommitteeService
 from node.extras.auctions.bid_book import BidBook
 from node.extras.auctions.bidder import Bidder
-from node.extras.auctions.collector import Collector
+from node.extras.auctions.collector import GoodsCollector
 from node.extras.auctions.handlers import AuctionHandlers
 from node.extras.auctions.service import AuctionService
 from node.extras.auctions.solver import Solver
@@ -32,5 +32,5 @@ FEATURE = Feature(
     per_node=(_add_bid_book, StandingSales),
     files={SALES_FILE: SALES_FILE_BYTES},
     on_cut={SALES_FILE: "holds only times"},
-    per_committee=(Solver, _make_bidder, Collector),
+    per_committee=(Solver, _make_bidder, GoodsCollector),
 )

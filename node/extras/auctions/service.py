@@ -24,7 +24,7 @@ from node.extras.auctions.descriptions import (
 )
 from node.grants.makers import check_auction
 from node.ledger.ledger import FactRow
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import Place
 from node.problem import Problem, ambiguous, not_found
 from node.schemas.refusals import explain_reason
@@ -407,7 +407,9 @@ def _parse_terms(wanted: schemas.AuctionOrder) -> AuctionTerms:
     return AuctionTerms(**{**plain, "lots": lots, "bidders": bidders})
 
 
-def _describe_bid(view: AuctionView, said: str, ordered: Ordered) -> schemas.AuctionBidDone:
+def _describe_bid(
+    view: AuctionView, said: str, ordered: SubmittedOperation
+) -> schemas.AuctionBidDone:
     return schemas.AuctionBidDone(
         auction=view.auction.hex(),
         said=said,  # type: ignore[arg-type]

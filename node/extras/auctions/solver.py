@@ -13,12 +13,12 @@ import logging
 import trio
 
 from node.agents.work.worker_process import remove_tree
-from node.extras.auctions.solver_job import Found, Job
+from node.extras.auctions.solver_job import SolverJob, SolverResult
 from node.extras.auctions.solver_process import SolverFailed, solve_apart
 from node.logger.lines import about
 from node.pbft.listeners import Woken
 from node.place import Place
-from protocols.auction.several_lots import Candidate, judge
+from protocols.auction.several_lots import ProposedSolution, judge
 from protocols.ledger.auction_model import SolutionWanted
 from protocols.ledger.operations.solutions import SubmitSolution
 
@@ -73,7 +73,7 @@ class Solver(Woken):
         return next((each for each in wanted if each.auction not in self._tried), None)
 
     async def _solve(self, wanted: SolutionWanted) -> None:
-        job = Job(wanted.auction, wanted.seed, wanted.terms, wanted.bids, CELLS_MAX)
+        job = SolverJob(wanted.auction, wanted.seed, wanted.terms, wanted.bids, CELLS_MAX)
         try:
             found = await solve_apart(job, self._folder)
         except (SolverFailed, OSError) as error:
@@ -94,7 +94,7 @@ class Solver(Woken):
         order = sorted(members, key=lambda key: hashlib.sha256(auction + key).digest())
         return order.index(me) if me in order else len(order)
 
-    def _submit(self, auction: bytes, found: Found) -> None:
+    def _submit(self, auction: bytes, found: SolverResult) -> None:
         """Submit the solution if its winners are better than the auction's current ones, or if it
         proves a tighter bound on the best possible value.
         """
@@ -105,8 +105,8 @@ class Solver(Woken):
                     wanted.terms,
                     wanted.bids,
                     (wanted.seed, wanted.auction),
-                    Candidate(found.winners, found.proof),
-                    Candidate(wanted.winners, wanted.proof),
+                    ProposedSolution(found.winners, found.proof),
+                    ProposedSolution(wanted.winners, wanted.proof),
                 )
                 if verdict is not None and (verdict.better or verdict.nearer):
                     body = SubmitSolution(auction, found.winners, found.proof)

@@ -14,7 +14,7 @@ from identity import schema
 from node.extras.auctions import cp_sat
 from protocols.auction.combinatorial import greedy
 from protocols.auction.combinatorial.bids import list_bits
-from protocols.auction.combinatorial.simplex import Work
+from protocols.auction.combinatorial.simplex import WorkBudget
 from protocols.auction.combinatorial.vcg import Clearing
 from protocols.auction.several_lots import make_proof, pose
 
@@ -22,7 +22,7 @@ JOB_BYTES_MAX = 8 * 1024 * 1024
 FOUND_BYTES_MAX = 512 * 1024
 
 
-class Job(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class SolverJob(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The input of a search for the winning bids of a combinatorial auction.
 
     `work_max` is in cells of the simplex tableau; `use_cp_sat` uses CP-SAT if installed.
@@ -36,7 +36,7 @@ class Job(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     use_cp_sat: bool = True
 
 
-class Found(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class SolverResult(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The result of a search for the winning bids of a combinatorial auction: the winners, a proven
     bound on their distance from the optimum, and whether the CP-SAT solver was used."""
 
@@ -47,14 +47,15 @@ class Found(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def solve(data: bytes) -> bytes:
-    """The worker's entry point: run an encoded `Job`, and return the encoded `Found`."""
-    return schema.encode(run(schema.decode(data, Job, size_max=JOB_BYTES_MAX)))
+    """The worker's entry point: run an encoded `SolverJob`, and return the encoded
+    `SolverResult`."""
+    return schema.encode(run(schema.decode(data, SolverJob, size_max=JOB_BYTES_MAX)))
 
 
-def run(job: Job) -> Found:
+def run(job: SolverJob) -> SolverResult:
     """Search for the best winners until the job's work limit is reached."""
     problem = pose(job.terms, job.bids)
-    clearing = Clearing(problem, job.seed, job.auction, Work(job.work_max))
+    clearing = Clearing(problem, job.seed, job.auction, WorkBudget(job.work_max))
     values = clearing.search.values
     everything = (1 << len(values)) - 1
     start = greedy.fill(problem, clearing.search.order, everything)
@@ -71,5 +72,5 @@ def run(job: Job) -> Found:
     )
     proof = solution.certificate
     if clearing.bound_by(proof) > solution.value:
-        proof = min(proof, clearing.certify(Work(job.work_max)), key=clearing.bound_by)
-    return Found(winners, solution.gap_ppm, make_proof(proof), asks)
+        proof = min(proof, clearing.certify(WorkBudget(job.work_max)), key=clearing.bound_by)
+    return SolverResult(winners, solution.gap_ppm, make_proof(proof), asks)

@@ -11,7 +11,7 @@ from econode.agents.worker_failures import decode_reply
 from identity import schema
 from identity.errors import EconodeError, InvalidBytes
 from node.agents.work.worker_process import WorkerEnded, WorkerProcess
-from node.extras.auctions.solver_job import FOUND_BYTES_MAX, Found, Job
+from node.extras.auctions.solver_job import FOUND_BYTES_MAX, SolverJob, SolverResult
 
 WALL_S_MAX = 120.0
 MEMORY_BYTES_MAX = 2 * 1024**3
@@ -26,7 +26,7 @@ class SolverFailed(EconodeError):
     invalid result."""
 
 
-async def solve_apart(job: Job, scratch: Path) -> Found:
+async def solve_apart(job: SolverJob, scratch: Path) -> SolverResult:
     """Run the job in a process of its own, with its folder below `scratch`.
 
     A cancellation kills it. Raises SolverFailed.
@@ -54,6 +54,6 @@ async def solve_apart(job: Job, scratch: Path) -> Found:
     if not isinstance(outcome := decode_reply(status, payload, None), bytes):
         raise SolverFailed(outcome.detail)
     try:
-        return schema.decode(payload, Found, size_max=FOUND_BYTES_MAX)
+        return schema.decode(payload, SolverResult, size_max=FOUND_BYTES_MAX)
     except InvalidBytes as error:
         raise SolverFailed(str(error)) from None

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from identity.errors import InvalidBytes
 from node.memory.fold import NOTES, load_body
-from node.memory.tables import IN_LIST, HeldSpace, Tables
+from node.memory.tables import IN_LIST, LocalSpace, NoteTables
 from protocols.memory.documents import AuthoredOperation, decode_operation
 from protocols.memory.notes import DocumentChange
 
@@ -18,7 +18,7 @@ _LIVE = (
 )
 
 
-class Change(NamedTuple):
+class StoredDocumentChange(NamedTuple):
     """One stored operation on a document, not yet decoded from the body of its record."""
 
     row: int
@@ -36,7 +36,7 @@ class Change(NamedTuple):
             return None
 
 
-class Read(NamedTuple):
+class StoredChanges(NamedTuple):
     """The operations that were read from the store. `seen` is the value of the space's counter of
     changes at that time, to be passed to the next read.
 
@@ -44,13 +44,13 @@ class Read(NamedTuple):
     """
 
     seen: int
-    changes: list[Change]
+    changes: list[StoredDocumentChange]
     is_whole: bool
 
 
 def read_changes(
-    tables: Tables, space: HeldSpace, name: str, seen: int | None, known: set[int]
-) -> Read:
+    tables: NoteTables, space: LocalSpace, name: str, seen: int | None, known: set[int]
+) -> StoredChanges:
     """Read the operations that a document has gained since the space's change counter was `seen`.
 
     `known` holds the store's row numbers of the operations that the caller already has. All
@@ -60,8 +60,13 @@ def read_changes(
     if seen is not None and space.changes - seen <= len(space.touched):
         touched = set(islice(reversed(space.touched), space.changes - seen))
         select = f"{_LIVE} AND n.row {IN_LIST} AND +document = ?"
-        live = [Change(*each) for each in tables.all(select, json.dumps(list(touched)), name)]
+        live = [
+            StoredDocumentChange(*each)
+            for each in tables.all(select, json.dumps(list(touched)), name)
+        ]
         if known.isdisjoint(touched - {each.row for each in live}):
-            return Read(space.changes, [each for each in live if each.row not in known], False)
+            return StoredChanges(
+                space.changes, [each for each in live if each.row not in known], False
+            )
     found = tables.all(f"{_LIVE} AND n.space = ? AND document = ?", space.number, name)
-    return Read(space.changes, [Change(*each) for each in found], True)
+    return StoredChanges(space.changes, [StoredDocumentChange(*each) for each in found], True)

@@ -15,20 +15,20 @@ from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.extras.documents import schemas
-from node.extras.documents.changes import Change, read_changes
+from node.extras.documents.changes import StoredDocumentChange, read_changes
 from node.extras.documents.yjs import encode_yjs
 from node.memory import finder, writer
 from node.memory.schemas import NotesWritten
-from node.memory.service import Memory, check_copies
-from node.memory.tables import HeldSpace
+from node.memory.service import MemoryService, check_copies
+from node.memory.tables import LocalSpace
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import Sample
 from protocols.memory.documents import (
     PRESENT,
-    Count,
-    Document,
+    CounterAddition,
     Operation,
+    SharedDocument,
     count_parts,
     decode_operation,
     to_canonical_json,
@@ -53,13 +53,13 @@ class _Folded:
         malformed ones.
         """
         self.size_bytes = 0
-        self.document = Document()
+        self.document = SharedDocument()
 
     @property
     def is_too_large(self) -> bool:
         return self.size_bytes > FOLDED_BYTES_MAX
 
-    def add(self, changes: list[Change]) -> None:
+    def add(self, changes: list[StoredDocumentChange]) -> None:
         self.rows.update(each.row for each in changes)
         operations = []
         for change in changes:
@@ -70,7 +70,7 @@ class _Folded:
                 self.size_bytes += _PART_BYTES * count_parts(signed.operation)
                 operations.append(signed)
         if self.is_too_large:
-            self.document = Document()
+            self.document = SharedDocument()
         else:
             self.document.add(operations)
 
@@ -79,7 +79,7 @@ class Documents:
     """Reads and edits documents. It folds them in a thread, and caches the most recently used."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._memory = node.services[Memory]
+        self._memory = node.services[MemoryService]
         self._cache = OrderedDict[tuple[int, str], _Folded]()
         self._turn = trio.Lock()
         """Held from reading a document to writing an edit, so each edit sees all earlier ones."""
@@ -105,7 +105,9 @@ class Documents:
         check_copies(found, order.copies)
         needs_content = order.expected or not isinstance(order.edit, schemas.CounterEdit)
         async with self._turn:
-            document = (await self._fold(found, name)).document if needs_content else Document()
+            document = (
+                (await self._fold(found, name)).document if needs_content else SharedDocument()
+            )
             if order.expected is not None and order.expected != document.version.hex():
                 raise Problem(
                     "document-changed",
@@ -114,7 +116,7 @@ class Documents:
                     status=409,
                 )
             data = await trio.to_thread.run_sync(_encode, document, order.edit)
-            draft = writer.Draft(DocumentChange(secrets.token_bytes(16), name, data))
+            draft = writer.ValidatedNote(DocumentChange(secrets.token_bytes(16), name, data))
             sent = msgspec.json.encode((name, order))
             ids = (await self._memory.write(found, [draft], 0, 0, sent)).ids
         self._edits += 1
@@ -127,7 +129,7 @@ class Documents:
             self._cache.pop((found.number, name), None)
             return await self._memory.change(found, 0, 0, writer.forget_document, name)
 
-    async def _fold(self, space: HeldSpace, name: str) -> _Folded:
+    async def _fold(self, space: LocalSpace, name: str) -> _Folded:
         """Return the document's merged content, after updating its cached copy from the store. The
         caller must hold the lock `_turn`. Raises Problem.
         """
@@ -157,7 +159,7 @@ class Documents:
         return folded
 
 
-def _encode(document: Document, edit: schemas.Edit) -> bytes:
+def _encode(document: SharedDocument, edit: schemas.Edit) -> bytes:
     """Encode an edit as an operation on the document, and check that other members of the space can
     decode it. Raises Problem.
     """
@@ -176,11 +178,11 @@ def _encode(document: Document, edit: schemas.Edit) -> bytes:
     return data
 
 
-def _resolve(document: Document, edit: schemas.Edit) -> Operation:
+def _resolve(document: SharedDocument, edit: schemas.Edit) -> Operation:
     values: dict[str, str | None]
     match edit:
         case schemas.CounterEdit():
-            return Count(edit.field, edit.amount)
+            return CounterAddition(edit.field, edit.amount)
         case schemas.SetEdit():
             values = dict.fromkeys(map(to_canonical_json, edit.discard))
             values |= dict.fromkeys(map(to_canonical_json, edit.add), PRESENT)

@@ -33,7 +33,7 @@ from node.commands.reading import read_id
 from node.machine.local_time import tell_day
 from node.problem import Problem
 from node.tasks.commands.outcomes import Saved
-from node.tasks.commands.wait import Progress
+from node.tasks.commands.wait import WaitProgress
 
 if TYPE_CHECKING:
     from econode.graphs import Named
@@ -347,7 +347,7 @@ def _follow(client: NodeClient, begun: GraphShown, json: bool) -> GraphShown:
     found = begun
     told = ""
     try:
-        with Progress("walking", 0) as progress:
+        with WaitProgress("walking", 0) as progress:
             while (found := client.graphs.show(begun.id)).state not in ENDED:
                 progress.tell(
                     f"{found.done} of {found.tasks} tasks, {format_count(found.paid, 'credit')}"

@@ -2,7 +2,7 @@
 
 It builds their inputs, stores those on committee members, and pays for each task exactly once. An
 `At` identifies one input: its step's name and its index. An input is "taken" while it is being
-submitted. A pack is one task with many inputs, and a `Capacity` says how many tasks a step may
+submitted. A pack is one task with many inputs, and a `TaskAllowance` says how many tasks a step may
 submit now, with how many inputs each.
 """
 
@@ -19,20 +19,20 @@ from crdt.facts import TaskTerms, Verification
 from econode.formats.file_list import FILES_MAX
 from econode.formats.fuel import RATES
 from econode.formats.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MIN, encode_items
-from econode.tasks.scheduler import NO_SELLER_REFUSALS, Capacity
+from econode.tasks.scheduler import NO_SELLER_REFUSALS, TaskAllowance
 from identity.errors import EconodeError
 from node.agents.supply import read_supply
 from node.extras.graphs.pace import find_room
-from node.extras.graphs.run import Run
+from node.extras.graphs.run import GraphRun
 from node.grants import purse
 from node.grants.book import GrantBook
 from node.grants.costs import compute_task_cost_max
 from node.grants.purse import ASKER, Asker
-from node.ledger.graph_notes import Work
+from node.ledger.graph_notes import StepCapability
 from node.ledger.growth.chooser import Chooser
 from node.network.replication.blob_store import BlobError, StoreFull
 from node.network.replication.receipts import NotHeld
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection, explain_refusal
@@ -53,7 +53,13 @@ from protocols.ledger.requests import parse_request
 from protocols.ledger.task_model import compute_task_id
 from protocols.ledger.task_terms import compute_escrow
 from protocols.tasks.keys import sum_key_fees
-from protocols.tasks.quotes import Quote, RequestedTerms, Supply, make_affordable_quote, make_quote
+from protocols.tasks.quotes import (
+    RequestedTerms,
+    SellerSupply,
+    TaskQuote,
+    make_affordable_quote,
+    make_quote,
+)
 
 PAUSE_SECONDS = 2.0
 """The pause before another attempt to open tasks that could not be opened."""
@@ -76,7 +82,7 @@ class TaskOpener:
         self._grants = grants
         self._wake = wake
 
-    def take_operations(self, run: Run, place: Place) -> list[tuple[list[At], Capacity]]:
+    def take_operations(self, run: GraphRun, place: Place) -> list[tuple[list[At], TaskAllowance]]:
         """Take the inputs that can be submitted now, and group them into operations. Each operation
         opens either one pack, or several one-input tasks of the same step.
         """
@@ -92,13 +98,13 @@ class TaskOpener:
                     singles += part
                 else:
                     found.append((part, room))
-            found += [(part, Capacity(1, 1, room.run_us)) for part in _cut(singles, ITEMS_MAX)]
+            found += [(part, TaskAllowance(1, 1, room.run_us)) for part in _cut(singles, ITEMS_MAX)]
         return found
 
-    def take(self, run: Run, place: Place, room: dict[str, int] | None = None) -> list[At]:
+    def take(self, run: GraphRun, place: Place, room: dict[str, int] | None = None) -> list[At]:
         """Mark as taken, and return, the ready inputs that the free credits can pay for.
 
-        `room` limits how many inputs of each step are taken; see `Walk.take`.
+        `room` limits how many inputs of each step are taken; see `GraphWalk.take`.
         """
         if trio.current_time() < run.paused_until:
             return []
@@ -114,7 +120,7 @@ class TaskOpener:
             run.supplies.clear()  # prices may fall meanwhile
         return taken
 
-    def _estimate(self, run: Run, place: Place, name: str) -> int:
+    def _estimate(self, run: GraphRun, place: Place, name: str) -> int:
         """Estimate the credits that the committee will hold in escrow for the step's next task. The
         estimate is never below the cost found for the step's earlier tasks.
         """
@@ -130,7 +136,7 @@ class TaskOpener:
         return max(compute_cost(place, step, work.verification, quote), run.costs.get(name, 0))
 
     async def open(
-        self, run: Run, place: Place, pack: Sequence[At], room: Capacity | None = None
+        self, run: GraphRun, place: Place, pack: Sequence[At], room: TaskAllowance | None = None
     ) -> None:
         """Submit the taken inputs `pack` in one operation, and record the outcome.
 
@@ -159,7 +165,7 @@ class TaskOpener:
 
     async def _open(
         self,
-        run: Run,
+        run: GraphRun,
         place: Place,
         taken: list[At],
         made: Sequence[bytes],
@@ -187,7 +193,7 @@ class TaskOpener:
                 run.walk.put_back(taken)
                 return
 
-            async def keep(ordered: Ordered) -> None:
+            async def keep(ordered: SubmittedOperation) -> None:
                 nonlocal opening
                 fee = place.chain.state.parameters.operation_fee
                 position = place.chain.get_position()
@@ -208,7 +214,7 @@ class TaskOpener:
 
     async def _make_specs(
         self,
-        run: Run,
+        run: GraphRun,
         place: Place,
         tasks: Sequence[Sequence[At]],
         inputs: Sequence[tuple[bytes, int]],
@@ -260,7 +266,7 @@ class TaskOpener:
             )
         return place, extended
 
-    async def recall(self, run: Run, place: Place, opening: Opening, begun: Begun) -> None:
+    async def recall(self, run: GraphRun, place: Place, opening: Opening, begun: Begun) -> None:
         """Find out the outcome of an operation whose execution this node did not see."""
         try:
             ordered = await once.recall(place, begun)
@@ -273,7 +279,9 @@ class TaskOpener:
         else:
             await self._learn(run, place, opening, ordered)
 
-    async def _learn(self, run: Run, place: Place, opening: Opening, ordered: Ordered) -> None:
+    async def _learn(
+        self, run: GraphRun, place: Place, opening: Opening, ordered: SubmittedOperation
+    ) -> None:
         try:
             await ordered.wait()
         except Rejection as refused:
@@ -294,7 +302,7 @@ class TaskOpener:
         else:
             self._note_opened(run, place, opening)
 
-    def _note_opened(self, run: Run, place: Place, opening: Opening) -> None:
+    def _note_opened(self, run: GraphRun, place: Place, opening: Opening) -> None:
         nonce = parse_request(opening.statement, place.committee)[0].operation.nonce
         network = self._node.network
         me = self._node.key.public
@@ -308,7 +316,7 @@ class TaskOpener:
         self._wake()
 
     async def _make_inputs(
-        self, run: Run, taken: Sequence[At], bytes_max: int | None
+        self, run: GraphRun, taken: Sequence[At], bytes_max: int | None
     ) -> list[bytes]:
         """Build the bytes of the inputs in `taken`, in order, until their total size would exceed
         `bytes_max`. The first input is always built. Raises GraphError and BlobError.
@@ -364,7 +372,7 @@ def _cut(places: Sequence[At], size: int) -> list[list[At]]:
     return [list(places[start : start + size]) for start in range(0, len(places), size)]
 
 
-def make_wanted(step: Step, work: Work, input_bytes: int) -> RequestedTerms:
+def make_wanted(step: Step, work: StepCapability, input_bytes: int) -> RequestedTerms:
     """The terms that a step requests for a task whose input has `input_bytes`."""
     duration_ms = None if step.seconds is None else step.seconds * 1_000
     return RequestedTerms(
@@ -376,7 +384,7 @@ def make_wanted(step: Step, work: Work, input_bytes: int) -> RequestedTerms:
 
 
 def compute_cost(
-    place: Place, step: Step, verification: Verification, quote: Quote | None = None
+    place: Place, step: Step, verification: Verification, quote: TaskQuote | None = None
 ) -> int:
     """The most that one task of the step can cost now, without fees.
 
@@ -384,12 +392,12 @@ def compute_cost(
     sellers' prices are not considered.
     """
     state = place.chain.state
-    work = Work(b"", verification)
-    quote = quote or make_quote(state, Supply(()), make_wanted(step, work, 0))
+    work = StepCapability(b"", verification)
+    quote = quote or make_quote(state, SellerSupply(()), make_wanted(step, work, 0))
     return compute_escrow(state.parameters, place.committee.n, quote.budget, quote.terms)
 
 
-def make_options(step: Step, work: Work) -> TaskOptions:
+def make_options(step: Step, work: StepCapability) -> TaskOptions:
     return TaskOptions(
         verification=work.verification,
         accept_ms=ACCEPT_MS if WAYS[work.verification].is_unchecked else 0,
@@ -403,4 +411,4 @@ def make_options(step: Step, work: Work) -> TaskOptions:
 
 def make_terms(step: Step, verification: Verification) -> TaskTerms:
     """The terms of a step's tasks. Raises Problem for invalid needs or avoided accounts."""
-    return make_wanted(step, Work(b"", verification), 0).terms
+    return make_wanted(step, StepCapability(b"", verification), 0).terms

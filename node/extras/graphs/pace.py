@@ -1,7 +1,7 @@
 """Decides how many tasks a step of a graph (a job of dependent tasks) may submit now.
 
 It passes the step's load and measured run times to the scheduler, `choose_capacity`. The resulting
-`Capacity` gives the number of tasks, and how many inputs to pack into each.
+`TaskAllowance` gives the number of tasks, and how many inputs to pack into each.
 """
 
 import trio
@@ -9,13 +9,13 @@ import trio
 from econode.tasks.scheduler import (
     AHEAD,
     MEASURE_S_MAX,
-    Advice,
-    Capacity,
-    Load,
-    Pace,
+    JobLoad,
+    PackingAdvice,
+    SchedulingOptions,
+    TaskAllowance,
     choose_capacity,
 )
-from node.extras.graphs.run import Run
+from node.extras.graphs.run import GraphRun
 from node.ledger.growth.chooser import Chooser
 from node.place import Place
 from node.tasks.run_times import RunTimes
@@ -23,7 +23,7 @@ from protocols.extras.graphs.graph import TASKS_MAX
 from protocols.ledger.checking import WAYS
 
 
-def find_room(run: Run, place: Place, name: str) -> Capacity:
+def find_room(run: GraphRun, place: Place, name: str) -> TaskAllowance:
     """Return how many tasks the step `name` may submit now, and how many inputs each may have.
 
     A step is throttled and packed only if it has many inputs and checkers can verify its results by
@@ -35,7 +35,7 @@ def find_room(run: Run, place: Place, name: str) -> Capacity:
     work = run.order.works[name]
     is_packable = step.capability and (WAYS[work.verification].reruns or work.tolerance is not None)
     if not (is_packable and left and len(items) > AHEAD) or not place.committee.rules.packs:
-        return Capacity(TASKS_MAX)
+        return TaskAllowance(TASKS_MAX)
     tasks = [*dict.fromkeys(item.task for item in items)]
     places = place.node.places.values()
     busy = sum(item.state == "taken" for item in items)
@@ -48,9 +48,11 @@ def find_room(run: Run, place: Place, name: str) -> Capacity:
             size = place.services[Chooser].choose_pack_size(tasks, left)
         else:
             size = place.services[RunTimes].choose_size(tasks, left)
-        advice = Advice(size.items, size.slots, size.measuring, size.run_us)
+        advice = PackingAdvice(size.items, size.slots, size.measuring, size.run_us)
         now = trio.current_time()
         busy += sum(item.state == "open" and item.speaks_for_task for item in items)
         is_young = now < run.began.setdefault(name, now) + MEASURE_S_MAX
-    load = Load(busy, committees=len({item.committee for item in items}), awaits_run_times=is_young)
-    return choose_capacity(Pace(), load, advice) or Capacity(0)
+    load = JobLoad(
+        busy, committees=len({item.committee for item in items}), awaits_run_times=is_young
+    )
+    return choose_capacity(SchedulingOptions(), load, advice) or TaskAllowance(0)

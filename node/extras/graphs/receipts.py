@@ -15,22 +15,22 @@ from crdt.facts import TaskOpened, decode_fact
 from identity.keys import compute_peer_id
 from node.ledger.audit.light_files import explain_unproven
 from node.ledger.audit.prove import ProofReader
-from node.ledger.audit.proven import DOCUMENT_BYTES_MAX, Trust
+from node.ledger.audit.proven import DOCUMENT_BYTES_MAX, TrustRoots
 from node.ledger.file import open_readonly
 from node.ledger.rows import make_marks
 from node.machine.files import read_bounded
 from node.problem import Problem
 from node.text.files import explain_json, read_text
-from protocols.extras.graphs.inputs import Job
+from protocols.extras.graphs.inputs import GraphWithFiles
 from protocols.extras.graphs.receipt import (
     Checked,
+    GraphReceipt,
     Made,
-    Receipt,
     check_receipt,
     share_cost,
     sum_escrow,
 )
-from protocols.extras.graphs.walk import Item
+from protocols.extras.graphs.walk import StepItem
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 from protocols.ledger.proofs.light import encode_bundle
 
@@ -39,11 +39,11 @@ def make_receipt(
     path: Path,
     network: bytes,
     committee: bytes,
-    job: Job,
-    items: Mapping[str, Sequence[Item]],
+    job: GraphWithFiles,
+    items: Mapping[str, Sequence[StepItem]],
     blobs: Collection[bytes],
     leaves: Mapping[bytes, Sequence[bytes]] | None = None,
-) -> Receipt:
+) -> GraphReceipt:
     """Build the receipt of a finished graph from the ledger at `path`.
 
     `leaves` holds, by task, the Merkle leaves of each pack (a task with many inputs). Raises
@@ -54,13 +54,13 @@ def make_receipt(
     proofs, paid = _prove(path, network, committee, tasks, packs)
     shares = {id_: share_cost(paid[id_], [leaf[0] for leaf in packs[id_]]) for id_ in packs}
 
-    def describe(item: Item) -> Made:
+    def describe(item: StepItem) -> Made:
         digests = (item.task.hex(), item.input.hex(), item.output.hex())
         if item.number is None:
             return Made(*digests, paid[item.task])
         return Made(*digests, shares[item.task][item.number], item.number)
 
-    return Receipt(
+    return GraphReceipt(
         graph=job.graph,
         files=job.files,
         tasks={name: tuple(map(describe, items[name])) for name in job.graph.list_order()},
@@ -106,13 +106,13 @@ def _prove(
         return tuple(map(encode_bundle, proofs)), paid
 
 
-def read_receipt(path: Path) -> Receipt | None:
+def read_receipt(path: Path) -> GraphReceipt | None:
     """Read a graph's receipt from a file; None if it holds another document. Raises Problem."""
     text = read_text(path, DOCUMENT_BYTES_MAX)
     try:
         about = msgspec.json.decode(text, type=_Subject).about
         if about == "graph":
-            return msgspec.json.decode(text, type=Receipt)
+            return msgspec.json.decode(text, type=GraphReceipt)
         return None
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         if '"graph"' not in text[:100]:
@@ -121,7 +121,7 @@ def read_receipt(path: Path) -> Receipt | None:
         raise Problem("not-proven", detail, where=str(path), remedy=_REMEDY) from None
 
 
-def describe_receipt(receipt: Receipt, checked: Checked) -> dict[str, object]:
+def describe_receipt(receipt: GraphReceipt, checked: Checked) -> dict[str, object]:
     """Describe a verified receipt as plain data, for JSON output."""
     return {
         "proven": True,
@@ -143,7 +143,7 @@ _REMEDY = "get it again (econode graph receipt), and check it against the genesi
 
 
 def verify_receipt(
-    path: Path, receipt: Receipt, trust: Trust, now_ms: int, result: Path | None
+    path: Path, receipt: GraphReceipt, trust: TrustRoots, now_ms: int, result: Path | None
 ) -> Checked:
     """Verify a receipt, and that the file `result`, if given, is one of its results.
 

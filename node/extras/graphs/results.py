@@ -19,11 +19,11 @@ from econode.formats.pack_format import (
     decode_results,
 )
 from identity.errors import EconodeError
-from node.extras.graphs.run import Run
+from node.extras.graphs.run import GraphRun
 from node.grants import purse
 from node.grants.book import GrantBook
 from node.ledger.history import read_cost
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.tasks.files.schemas import FetchRequest
@@ -34,7 +34,7 @@ from protocols.extras.graphs.graph import GraphError
 from protocols.extras.graphs.inputs import Place as At
 from protocols.extras.graphs.inputs import read_printed
 from protocols.extras.graphs.receipt import share_cost
-from protocols.extras.graphs.walk import Item
+from protocols.extras.graphs.walk import StepItem
 from protocols.genesis import PPM
 from protocols.ledger.operations.tasks import AcceptWork, CancelTask
 
@@ -56,11 +56,13 @@ class ResultTaker:
         self._wake = wake
         self._grants = grants
 
-    def has_ended(self, place: Place, item: Item) -> bool:
+    def has_ended(self, place: Place, item: StepItem) -> bool:
         chain = place.chain
         return chain.get_position() >= item.opened and chain.state.get_task(item.task) is None
 
-    def choose_word(self, run: Run, place: Place, item: Item) -> AcceptWork | CancelTask | None:
+    def choose_word(
+        self, run: GraphRun, place: Place, item: StepItem
+    ) -> AcceptWork | CancelTask | None:
         """The operation that an open task needs from its buyer now: accept, cancel, or None."""
         task = place.chain.state.get_task(item.task)
         if task is None or item.is_asked:
@@ -74,7 +76,7 @@ class ResultTaker:
             return CancelTask(task.task)
         return None
 
-    async def say(self, run: Run, place: Place, at: At, word: AcceptWork | CancelTask) -> None:
+    async def say(self, run: GraphRun, place: Place, at: At, word: AcceptWork | CancelTask) -> None:
         """Submit an acceptance or a cancellation at most once, even across a restart.
 
         If the operation is lost, the task ends without it.
@@ -90,13 +92,15 @@ class ResultTaker:
         if isinstance(word, AcceptWork) and place.committee.rules.free_answers:
             run.walk.refund(at, fee)
 
-    async def _submit(self, run: Run, place: Place, word: AcceptWork | CancelTask) -> Ordered:
+    async def _submit(
+        self, run: GraphRun, place: Place, word: AcceptWork | CancelTask
+    ) -> SubmittedOperation:
         if isinstance(word, CancelTask) and self._grants:
             place.services[Jobs].note_fee(place, word.task)
             return await purse.cancel(place, word, self._grants, run.order.grant)
         return await purse.submit(place, word)
 
-    async def take(self, run: Run, place: Place, at: At) -> None:
+    async def take(self, run: GraphRun, place: Place, at: At) -> None:
         """Record the result or failure of a task that has ended, and its cost."""
         item = run.walk.get(at)
         await place.flush()
@@ -145,7 +149,7 @@ class ResultTaker:
             return str(error)
         return None
 
-    async def _fetch(self, run: Run, row: TaskRow) -> bytes | None:
+    async def _fetch(self, run: GraphRun, row: TaskRow) -> bytes | None:
         if row.state != "settled":
             return None
         for _ in range(ATTEMPTS):
@@ -157,7 +161,7 @@ class ResultTaker:
 
 
 async def _take_pack(
-    run: Run, place: Place, row: TaskRow, paid: int, data: bytes | None, fault: str | None
+    run: GraphRun, place: Place, row: TaskRow, paid: int, data: bytes | None, fault: str | None
 ) -> None:
     """Give each item of a pack that has ended its own result or error, and its part of the cost."""
     walk = run.walk
@@ -192,7 +196,7 @@ async def _take_pack(
             walk.fail(at, parts[number], reasons[number], is_final=True)
 
 
-def _find_fault(run: Run, at: At, row: TaskRow, data: bytes | None) -> str | None:
+def _find_fault(run: GraphRun, at: At, row: TaskRow, data: bytes | None) -> str | None:
     """Say why a task has no usable result; None if it has one."""
     if row.state != "settled":
         return row.reason or f"it was {row.state}"

@@ -13,26 +13,28 @@ import trio
 from crdt.tasks import TaskRow
 from econode.formats.pack_format import ItemResult, decode_results
 from node import place
-from node.ledger.graph_notes import GraphStore, Order, State
+from node.ledger.graph_notes import GraphState, GraphStore, StoredGraphOrder
 from node.network.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.network.replication.blobs import BlobUnavailable
 from node.place import NodeContext
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.extras.graphs.graph import GraphError, count_most
 from protocols.extras.graphs.inputs import Inputs, Place
-from protocols.extras.graphs.walk import ENDED, Walk
-from protocols.tasks.quotes import Supply
+from protocols.extras.graphs.walk import ENDED, GraphWalk
+from protocols.tasks.quotes import SellerSupply
 
 FETCH_SECONDS = 60.0
 """The time limit of one attempt to fetch a result from its holders."""
 
 
-class Run:
-    def __init__(self, node: NodeContext, store: GraphStore, order: Order, state: State) -> None:
+class GraphRun:
+    def __init__(
+        self, node: NodeContext, store: GraphStore, order: StoredGraphOrder, state: GraphState
+    ) -> None:
         self.order = order
         self.state = state
         graph = order.job.graph
-        self.walk = Walk(graph, count_most(graph, order.job.files), state.progress)
+        self.walk = GraphWalk(graph, count_most(graph, order.job.files), state.progress)
         self.inputs = Inputs(order.job, self.walk.list_outputs)
         self.ending: set[Place] = set()
         """The items whose tasks have ended, and whose results are being collected."""
@@ -45,8 +47,8 @@ class Run:
         """For each step, the last cost per input that exceeded the estimate. Later estimates are at
         least this high.
         """
-        self.job: Job | None = None
-        self.supplies: dict[str, Supply] = {}
+        self.job: TrackedJob | None = None
+        self.supplies: dict[str, SellerSupply] = {}
         """By step, the cached sellers and prices of its capability."""
         self.began: dict[str, float] = {}
         """By step, when this node first saw one of its tasks opened, by trio's clock."""

@@ -11,7 +11,7 @@ from node.agents.fit import check_fit
 from node.agents.supply import gather_supply, quote_task
 from node.extras.graphs.opener import compute_cost, make_options, make_wanted
 from node.extras.graphs.receipts import make_receipt
-from node.extras.graphs.run import Run
+from node.extras.graphs.run import GraphRun
 from node.extras.graphs.schemas import (
     GraphOrder,
     Graphs,
@@ -22,7 +22,7 @@ from node.extras.graphs.schemas import (
 from node.extras.graphs.walker import Walker
 from node.grants.makers import check_maker
 from node.grants.purse import ASKER
-from node.ledger.graph_notes import Order, State, Work
+from node.ledger.graph_notes import GraphState, StepCapability, StoredGraphOrder
 from node.pbft.driver import read_clock_ms
 from node.place import Place
 from node.problem import Problem, not_found
@@ -32,11 +32,11 @@ from node.services.orders import explained
 from node.tasks.capability_names import choose_capability
 from node.tasks.specs import make_checked_terms
 from protocols.extras.graphs.graph import GraphError, Step, choose_budget, count_most, read_graph
-from protocols.extras.graphs.inputs import Job, join, read_piece
-from protocols.extras.graphs.receipt import BLOB_BYTES_MAX, Receipt, list_blobs
-from protocols.extras.graphs.walk import FEES, Walk
+from protocols.extras.graphs.inputs import GraphWithFiles, join, read_piece
+from protocols.extras.graphs.receipt import BLOB_BYTES_MAX, GraphReceipt, list_blobs
+from protocols.extras.graphs.walk import FEES, GraphWalk
 from protocols.ledger.task_terms import check_terms
-from protocols.tasks.quotes import Quote
+from protocols.tasks.quotes import TaskQuote
 from protocols.tasks.task_plan import make_demand, plan_tasks
 
 LEFT = "the node was restored from a backup: `econode task list` shows what was done since"
@@ -69,7 +69,7 @@ class GraphService:
         """
         try:
             graph = read_graph(wanted.graph)
-            job = Job(graph, dict(wanted.files))
+            job = GraphWithFiles(graph, dict(wanted.files))
             id_ = once.name_request(b"econode/graph")
             # Look for a repeated request first. If one of the checks below refused the repetition,
             # the client would wrongly believe that no graph is running and spending its credits.
@@ -98,7 +98,7 @@ class GraphService:
                 remedy = "upload its content first (PUT /v1/blobs)"
                 raise not_found("blob", file.digest, remedy)
         asker = ASKER.get()
-        order = Order(
+        order = StoredGraphOrder(
             id=id_,
             committee=self._place.id,
             job=job,
@@ -109,7 +109,7 @@ class GraphService:
         run = await self._walker.begin(order, budget)
         return self._describe(run.order, run.state)
 
-    async def _quote(self, name: str, step: Step) -> tuple[Work, Quote]:
+    async def _quote(self, name: str, step: Step) -> tuple[StepCapability, TaskQuote]:
         """Resolve a step's capability, and quote its price for a small input.
 
         Raises Problem if its tasks would be refused.
@@ -120,7 +120,7 @@ class GraphService:
         me = place.node.key.public
         try:
             chosen = choose_capability(state, step.name_work(), step.verification, me)
-            work = Work(chosen.id, chosen.verification, chosen.tolerance)
+            work = StepCapability(chosen.id, chosen.verification, chosen.tolerance)
             if step.as_files and not chosen.takes_files:
                 detail = f"{step.capability} is not a command with files"
                 raise Problem("invalid-graph", detail, remedy="leave out `as_files`")
@@ -213,7 +213,7 @@ class GraphService:
             detail = f"step {name} has no result: the graph is {walk.state}"
             remedy = "`econode graph show` shows its progress"
             raise Problem("no-result", detail, remedy=remedy, status=409)
-        run = Run(self._place.node, self._walker.store, order, state)
+        run = GraphRun(self._place.node, self._walker.store, order, state)
         pieces = run.inputs.list_results(name)
         try:
             contents = await run.read({piece.digest for piece in pieces})
@@ -240,7 +240,7 @@ class GraphService:
                 " members the network's genesis file names"
             )
             raise Problem("not-provable", detail, status=409)
-        run = Run(place.node, self._walker.store, order, state)
+        run = GraphRun(place.node, self._walker.store, order, state)
         items = state.progress.items
         counts = {name: len(found) for name, found in items.items()}
         try:
@@ -261,7 +261,7 @@ class GraphService:
         make = partial(make_receipt, *where, order.job, items, contents.values(), leaves)
         return msgspec.json.encode(await self._make_certified(make))
 
-    async def _make_certified(self, make: Callable[[], Receipt]) -> Receipt:
+    async def _make_certified(self, make: Callable[[], GraphReceipt]) -> GraphReceipt:
         """Call `make`, retrying briefly until a quorum has certified the tasks that just ended."""
         for _ in range(CERTIFIED_LOOKS):
             try:
@@ -286,7 +286,7 @@ class GraphService:
         await self._walker.cancel(run)
         return self._describe(run.order, run.state)
 
-    async def _find(self, prefix: str) -> tuple[Order, State]:
+    async def _find(self, prefix: str) -> tuple[StoredGraphOrder, GraphState]:
         await self._place.node.ledger.flush()
         found = await self._walker.store.find(prefix)
         if not found or found[0][0].committee != self._place.id:
@@ -297,7 +297,7 @@ class GraphService:
         run = self._walker.get(found[0][0].id)
         return found[0] if run is None else (run.order, run.state)
 
-    def _describe(self, order: Order, state: State) -> GraphShown:
+    def _describe(self, order: StoredGraphOrder, state: GraphState) -> GraphShown:
         run = self._walker.get(order.id)
         walk = _open_walk(order, state)
         items = [item for _, item in walk.list_items()]
@@ -320,11 +320,11 @@ class GraphService:
         )
 
 
-def _open_walk(order: Order, state: State) -> Walk:
-    return Walk(order.job.graph, {}, state.progress)
+def _open_walk(order: StoredGraphOrder, state: GraphState) -> GraphWalk:
+    return GraphWalk(order.job.graph, {}, state.progress)
 
 
-def _describe_items(walk: Walk, name: str) -> tuple[GraphTask, ...]:
+def _describe_items(walk: GraphWalk, name: str) -> tuple[GraphTask, ...]:
     return tuple(
         GraphTask(
             state=item.state,

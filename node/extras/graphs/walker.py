@@ -19,9 +19,9 @@ from econode.schemas.jobs import NAME_CHARS_MAX, JobOrder, JobReport
 from identity.errors import InvalidBytes
 from node.extras.graphs.opener import TaskOpener
 from node.extras.graphs.results import ResultTaker
-from node.extras.graphs.run import Run
+from node.extras.graphs.run import GraphRun
 from node.grants.book import GrantBook
-from node.ledger.graph_notes import GraphStore, Order, State
+from node.ledger.graph_notes import GraphState, GraphStore, StoredGraphOrder
 from node.logger.lines import about
 from node.pbft.driver import read_clock_ms
 from node.place import NodeContext, Place
@@ -30,9 +30,9 @@ from node.services.once import Begun
 from node.tasks.jobs.service import Jobs
 from node.text.causes import name_cause
 from protocols.extras.graphs.graph import GraphError
-from protocols.extras.graphs.walk import Progress
+from protocols.extras.graphs.walk import WalkProgress
 from protocols.ledger.requests import parse_request
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.graphs")
 
@@ -51,7 +51,7 @@ class Walker:
     def __init__(self, node: NodeContext, grants: GrantBook) -> None:
         self._node = node
         self.store = GraphStore(node.ledger)
-        self._runs: dict[bytes, Run] = {}
+        self._runs: dict[bytes, GraphRun] = {}
         self._started: set[bytes] = set()
         self._news = trio.Event()
         self._opener = TaskOpener(node, grants, self._wake)
@@ -59,7 +59,7 @@ class Walker:
 
     # --- events from the consensus driver -----------------------------------------------------
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if self._runs and any(isinstance(f, TaskEnded | OutputHeld) for f in executed.facts):
             self._wake()
 
@@ -75,11 +75,11 @@ class Walker:
 
     # --- calls from other services ------------------------------------------------------------
 
-    def get(self, id_: bytes) -> Run | None:
+    def get(self, id_: bytes) -> GraphRun | None:
         """The current state of a running graph; None if it is not running."""
         return self._runs.get(id_)
 
-    async def begin(self, order: Order, budget: int) -> Run:
+    async def begin(self, order: StoredGraphOrder, budget: int) -> GraphRun:
         """Start a graph, and return once it is stored. Raises Problem."""
         if len(self._runs) >= OPEN_MAX:
             raise Problem(
@@ -89,7 +89,7 @@ class Walker:
                 remedy="wait until one has ended, or cancel one: econode graph list",
                 status=409,
             )
-        run = Run(self._node, self.store, order, State(Progress(budget)))
+        run = GraphRun(self._node, self.store, order, GraphState(WalkProgress(budget)))
         run.pin_all()
         self.store.begin(order, run.state)
         self._add(run)
@@ -97,7 +97,7 @@ class Walker:
         self._wake()
         return run
 
-    def _add(self, run: Run) -> None:
+    def _add(self, run: GraphRun) -> None:
         """Track a running graph, and register it as a job with the same id.
 
         The graph runs even if the record of jobs is damaged.
@@ -111,7 +111,7 @@ class Walker:
             run.job = jobs.begin(order.id, order.grant, wanted)
         jobs.cancellers[order.id] = partial(self.cancel, run)
 
-    def _report(self, run: Run) -> None:
+    def _report(self, run: GraphRun) -> None:
         if run.job is not None:
             record = run.job.record
             progress = run.state.progress
@@ -125,7 +125,7 @@ class Walker:
             )
             self._node.services[Jobs].report(JobReport(record.order.run, *counts, run.has_ended))
 
-    async def cancel(self, run: Run) -> None:
+    async def cancel(self, run: GraphRun) -> None:
         """Mark a graph as cancelled: it opens no more tasks, and cancels open ones if it can."""
         run.walk.cancel()
         run.keep()
@@ -144,7 +144,7 @@ class Walker:
                     extra=about("graph_note_damaged"),
                 )
                 continue
-            run = Run(self._node, self.store, *found)
+            run = GraphRun(self._node, self.store, *found)
             run.walk.resume()
             self._add(run)
             run.pin_all()
@@ -169,7 +169,7 @@ class Walker:
                     nursery.start_soon(contain, self._take_up, self._runs[id_])
                 await news.wait()
 
-    async def _take_up(self, run: Run) -> None:
+    async def _take_up(self, run: GraphRun) -> None:
         """Run one graph. If an earlier attempt ended with an error, first reset the work that it
         left half done.
         """
@@ -183,7 +183,7 @@ class Walker:
             logger.error("%s", run.waiting, extra=about("graph_fault", graph=run.order.id))
             raise
 
-    async def _walk(self, run: Run) -> None:
+    async def _walk(self, run: GraphRun) -> None:
         used = {item.committee for _, item in run.walk.list_items() if item.state == "open"}
         used |= {run.order.committee, *(each.committee for each in run.state.progress.openings)}
         while used - {b"", *self._node.places}:
@@ -202,7 +202,7 @@ class Walker:
                     await news.wait()
         await self._finish(run)
 
-    async def _look(self, run: Run, place: Place, nursery: trio.Nursery) -> None:
+    async def _look(self, run: GraphRun, place: Place, nursery: trio.Nursery) -> None:
         """Poll a graph once: collect ended tasks, accept or cancel open ones, and open new ones."""
         try:
             await place.refresh_market(LOOK_SECONDS)
@@ -232,7 +232,7 @@ class Walker:
         elif run.waiting and trio.current_time() - run.waiting_since > PATIENCE_SECONDS:
             run.walk.stop(run.waiting)
 
-    async def _count(self, run: Run) -> None:
+    async def _count(self, run: GraphRun) -> None:
         """Count the inputs of each step whose input list has become available.
 
         Raises GraphError.
@@ -242,7 +242,7 @@ class Walker:
                 contents = await run.read(run.inputs.list_blobs((name, 0)))
                 run.walk.set_count(name, len(run.inputs.take_apart(name, contents)))
 
-    async def _finish(self, run: Run) -> None:
+    async def _finish(self, run: GraphRun) -> None:
         self._report(run)
         run.state.ended_ms = read_clock_ms()
         run.waiting = ""

@@ -17,10 +17,10 @@ import trio
 
 from node.extras.hooks.courier import Courier, FindLog, ListEnds
 from node.extras.hooks.post import spell_secret
-from node.extras.hooks.records import Target
+from node.extras.hooks.records import HookTarget
 from node.extras.hooks.schemas import Hook, HookOrder
 from node.extras.hooks.store import HookStore
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.home.capability import is_http_url
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms
@@ -73,7 +73,7 @@ class HookBook:
         """
         async with self._changing:
             self._check(order)
-            target = Target(
+            target = HookTarget(
                 name=order.name or self._find_name(order.url),
                 url=order.url,
                 topics=tuple(dict.fromkeys(order.topics)),
@@ -104,7 +104,7 @@ class HookBook:
         logger.info("hook %s: removed", name, extra=about("hook_removed", hook=name))
         return _describe(courier)
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Move the webhooks back to the cut, so that they get the other history's events."""
         async with self._changing:
             for name, former in self._couriers.items():
@@ -173,12 +173,12 @@ class HookBook:
 
     # --- the database -------------------------------------------------------------------------
 
-    async def _note(self, target: Target) -> None:
+    async def _note(self, target: HookTarget) -> None:
         """Save a webhook's progress. A failure is only logged: the next save may succeed."""
         with contextlib.suppress(Problem):
             await self._write(self._store.update, copy(target))
 
-    async def _write(self, write: Callable[..., None], what: Target | str) -> None:
+    async def _write(self, write: Callable[..., None], what: HookTarget | str) -> None:
         """Run a write to the database in a thread, one at a time. Raises Problem."""
         try:
             with trio.CancelScope(shield=True):

@@ -16,10 +16,10 @@ import trio
 from econode.schemas.jobs import JobShown
 from identity.errors import EconodeError
 from node.extras.hooks.post import JobEvent, NotTaken, Post
-from node.extras.hooks.records import Target
+from node.extras.hooks.records import HookTarget
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms
-from node.schemas.events import LogEvent, Start, list_events
+from node.schemas.events import LogEvent, StreamStart, list_events
 from node.schemas.log import LogPage
 
 logger = logging.getLogger("econode.hooks")
@@ -40,7 +40,7 @@ comes, the event is sent again at the next start.
 """
 
 
-class Log(Protocol):
+class EventSource(Protocol):
     """The interface through which events are read from a committee's log, to be delivered to a
     webhook."""
 
@@ -49,7 +49,7 @@ class Log(Protocol):
     async def wait_facts(self, position: int, limit: int) -> LogPage: ...
 
 
-FindLog = Callable[[str], Log]
+FindLog = Callable[[str], EventSource]
 """Returns the log of the committee with the given name. Raises Problem."""
 ListEnds = Callable[[int], Awaitable[list[tuple[int, JobShown]]]]
 """Returns the numbered ends of jobs after the given number. Raises Problem."""
@@ -61,7 +61,7 @@ class Courier:
     `note` saves the webhook's progress. Call `run` only once.
     """
 
-    def __init__(self, target: Target, note: Callable[[Target], Awaitable[None]]) -> None:
+    def __init__(self, target: HookTarget, note: Callable[[HookTarget], Awaitable[None]]) -> None:
         self.target = target
         self._note = note
         self._noted_at = float("-inf")
@@ -126,7 +126,7 @@ class Courier:
         while True:
             await self._send_page(log, post)
 
-    async def _send_page(self, log: Log, post: Post) -> None:
+    async def _send_page(self, log: EventSource, post: Post) -> None:
         target = self.target
         page = await log.wait_facts(target.position, ENTRIES_PER_READ)
         for entry in page.entries:
@@ -136,7 +136,7 @@ class Courier:
             if entry.position > target.position and any(skipped):
                 self._tell_gap(entry.position)
                 await self._write()
-            start = Start(target.position, target.item)
+            start = StreamStart(target.position, target.item)
             for event in list_events(entry, target.topics, start):
                 # Every node of the committee gives an event the same id.
                 await self._send(post, event, log.get_id().hex()[:16])

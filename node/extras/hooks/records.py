@@ -5,7 +5,7 @@ import msgspec
 from node.extras.hooks.schemas import HookTopic
 
 
-class Target(msgspec.Struct, kw_only=True):
+class HookTarget(msgspec.Struct, kw_only=True):
     """A webhook's URL and its delivery progress."""
 
     name: str

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import astuple
 
-from node.extras.hooks.records import Target
+from node.extras.hooks.records import HookTarget
 from node.machine.database import explain_damage, open_private
 from node.problem import Problem
 
@@ -35,7 +35,7 @@ _JOBS_TABLE = """CREATE TABLE IF NOT EXISTS job_hooks (
 class HookStore:
     """Stores webhooks and their delivery progress in the database `hooks.sqlite3`.
 
-    The columns of both tables, joined, are the fields of `Target`, in order.
+    The columns of both tables, joined, are the fields of `HookTarget`, in order.
     """
 
     def __init__(self, path: Path) -> None:
@@ -47,7 +47,7 @@ class HookStore:
         except (OSError, sqlite3.Error) as error:
             raise self._explain(error) from None
 
-    def read(self) -> list[Target]:
+    def read(self) -> list[HookTarget]:
         """Read all webhooks. Raises Problem."""
         try:
             rows = self._db.execute("SELECT * FROM hooks LEFT JOIN job_hooks USING (secret)")
@@ -55,7 +55,7 @@ class HookStore:
         except (sqlite3.Error, msgspec.ValidationError) as error:
             raise self._explain(error) from None
 
-    def add(self, target: Target) -> None:
+    def add(self, target: HookTarget) -> None:
         """Store a new webhook durably. Raises sqlite3.Error."""
         name, url, topics, *others, job_end = astuple(target)
         if "jobs" in topics:  # first, since this row means nothing without the other
@@ -70,7 +70,7 @@ class HookStore:
             self._db.execute("DELETE FROM hooks WHERE name = ?", (name,))
             self._db.execute("DELETE FROM job_hooks WHERE secret NOT IN (SELECT secret FROM hooks)")
 
-    def update(self, target: Target) -> None:
+    def update(self, target: HookTarget) -> None:
         """Save a webhook's progress, if the webhook still exists. Raises sqlite3.Error.
 
         A power cut may undo the last updates; those events are then sent again.
@@ -95,11 +95,11 @@ class HookStore:
         return explain_damage(error, self._path, "hooks", "econode hook add")
 
 
-def _decode_row(row: tuple[Any, ...]) -> Target:
-    fields = dict(zip(Target.__struct_fields__, row, strict=True))
+def _decode_row(row: tuple[Any, ...]) -> HookTarget:
+    fields = dict(zip(HookTarget.__struct_fields__, row, strict=True))
     fields["topics"] = fields["topics"].split()
     if fields["job_end"] is None:
         del fields["job_end"]
     else:
         fields["topics"].append("jobs")
-    return msgspec.convert(fields, Target)
+    return msgspec.convert(fields, HookTarget)

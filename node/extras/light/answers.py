@@ -29,7 +29,7 @@ MARKET_SECONDS = 0.5
 """The list of the market's offers is cached, and is rebuilt at most once in this time."""
 
 
-class Answers:
+class LightAnswerer:
     """Answers light nodes' questions about one committee, one question at a time."""
 
     def __init__(self, place: Place) -> None:

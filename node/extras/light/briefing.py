@@ -12,17 +12,17 @@ from crdt.facts import Fact
 from crdt.log import Entry
 from identity import schema
 from identity.errors import InvalidSchema
-from node.extras.light.answers import Answers
+from node.extras.light.answers import LightAnswerer
 from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
-from node.network.links.turns import Turns
+from node.network.links.turns import PeerTurns
 from node.pbft.driver import read_clock_ms
 from node.place import NodeContext, Place
 from node.service_set import Sample
 from protocols.ledger.briefs.briefer import SUBSCRIPTION_MS, Briefer
 from protocols.ledger.briefs.content import MemberAnswer
 from protocols.ledger.briefs.messages import FEATURE, AskMember, ToMember, WantBriefs, split
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.step import Send
 
 QUESTIONS_WAITING_MAX = 1_024
@@ -39,7 +39,7 @@ class Briefing:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._briefer: Briefer | None = None
-        self._questions: Turns[tuple[bytes, AskMember, float]] = Turns(
+        self._questions: PeerTurns[tuple[bytes, AskMember, float]] = PeerTurns(
             node.transport.is_member,
             QUESTIONS_WAITING_MAX,
             QUESTIONS_BYTES_MAX,
@@ -84,7 +84,11 @@ class Briefing:
         yield "econode_light_nodes", (), len(self._briefer or ())
 
     def _note_batch(
-        self, digest: bytes, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
+        self,
+        digest: bytes,
+        requests: Sequence[VerifiedOperation],
+        entry: Entry,
+        facts: Sequence[Fact],
     ) -> None:
         if self._briefer is None:
             return
@@ -115,7 +119,7 @@ class Briefing:
                     self._node.driver.send(send)
 
     async def _answer(self, place: Place, nursery: trio.Nursery) -> None:
-        answers = Answers(place)
+        answers = LightAnswerer(place)
         async for peer, asked, until_s in self._questions:
             began = time.process_time()
             items = await answers.find(peer, asked)

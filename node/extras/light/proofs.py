@@ -11,7 +11,7 @@ import trio
 from identity.errors import EconodeError
 from node.extras.light.answers import PROVABLE
 from node.ledger.audit.proven import About, Proven, ProvenItem, make_document
-from node.ledger.light.following import Following, refuse_light
+from node.ledger.light.following import LightFollowing, refuse_light
 from node.place import NodeContext
 from node.problem import Problem, ambiguous, not_found
 from node.services.proofs import ProofService
@@ -26,7 +26,7 @@ certified it, which takes a moment.
 class LightProofs(ProofService):
     """Asks one member after another, until one returns a valid proof."""
 
-    def __init__(self, node: NodeContext, following: Following) -> None:
+    def __init__(self, node: NodeContext, following: LightFollowing) -> None:
         super().__init__(node.home.ledger_path, node.genesis)
         self._ledger = node.ledger
         self._following = following

@@ -16,8 +16,8 @@ from identity.keys import compute_peer_id
 from node.ledger.rows import ExecutedBatch
 from node.logger.lines import about
 from node.place import Place
-from protocols.auction.screening import Evidence, Screening
-from protocols.extras.anomalies.watch import Anomaly, Watch, count_owned
+from protocols.auction.screening import ScreenFinding, Screening
+from protocols.extras.anomalies.watch import Anomaly, AnomalyWatch, count_owned
 from protocols.messages import VOTE_BYTES_MAX, Commit
 
 logger = logging.getLogger("econode.anomalies")
@@ -45,13 +45,13 @@ class AnomalyDesk:
     def __init__(self, place: Place) -> None:
         self._place = place
         self._lock = trio.Lock()
-        self._watch = Watch()
+        self._watch = AnomalyWatch()
         self._screening = Screening()
         self._told: set[tuple[str, bytes, bytes | None]] = set()
         self.first = self.last = -1
         self.skipped = 0
         self.anomalies: list[Anomaly] = []
-        self.evidence: list[Evidence] = []
+        self.evidence: list[ScreenFinding] = []
 
     def count(self) -> Counter[str]:
         """Count the findings of each kind, as of the last scan."""

@@ -1,11 +1,11 @@
 """Builds the API response that lists this node's earnings by offer, and explains its bids."""
 
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.learning import Earned, PriceLearning
 from node.extras.market.schemas import Earnings, OfferEarnings
 
 
-def describe_earnings(offers: Offers, learning: PriceLearning) -> Earnings:
+def describe_earnings(offers: SoldCapabilities, learning: PriceLearning) -> Earnings:
     idle = {id_: Earned(offers.get_name(id_) or "") for id_ in offers.costs}
     found = []
     for id_, x in (idle | learning.earned).items():

@@ -7,7 +7,7 @@ from node.api.committee_service import CommitteeService
 from node.extras.market.anomalies import AnomalyDesk
 from node.extras.market.anomaly_rules import RULES
 from node.extras.market.handlers import MarketHandlers
-from node.extras.market.reporter import Reporter
+from node.extras.market.reporter import VariableReporter
 from node.extras.market.service import MarketService
 from node.extras.market.variables import VariableService
 from node.feature import Feature, Metric
@@ -31,13 +31,13 @@ def _make_market(api: CommitteeService) -> MarketService:
 
 
 def _make_variables(api: CommitteeService) -> VariableService:
-    return VariableService(api.place, api.services[Reporter])
+    return VariableService(api.place, api.services[VariableReporter])
 
 
 FEATURE = Feature(
     handlers=MarketHandlers,
     committee_api=(_make_market, _make_variables),
-    per_committee=(Reporter, _add_anomalies),
+    per_committee=(VariableReporter, _add_anomalies),
     metrics=(
         Metric(
             "econode_anomalies",

@@ -7,7 +7,7 @@ import msgspec
 from fastapi import Query, Request, Response
 
 from crdt.facts.market import VariableTerms
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.learning import PriceLearning
 from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, CommitteeName, Cursor, Limit, Name, Proof, invalid
@@ -53,7 +53,7 @@ class MarketHandlers(Handlers):
     async def _earnings(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Show what this node's offers have made since it started, and why it bids as it does."""
         services = self._node.at(committee).services
-        return answer(describe_earnings(services[Offers], services[PriceLearning]))
+        return answer(describe_earnings(services[SoldCapabilities], services[PriceLearning]))
 
     @handles(routes.HISTORY)
     async def _history(

@@ -19,7 +19,7 @@ from node.agents.lagging import is_close_behind
 from node.ledger import report_notes
 from node.ledger.report_notes import ReportNote
 from node.logger.lines import about
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.pbft.driver import read_clock_ms
 from node.pbft.listeners import Woken
 from node.place import Place
@@ -37,7 +37,7 @@ OPEN_MAX = 1_000
 """The most reports that one node may have on terms (periods of control) that have not ended."""
 
 
-class Reporter(Woken):
+class VariableReporter(Woken):
     """Stores this node's secret ratings, and reveals them when they are due. A rating says how well
     an account managed a shared setting (a "variable") after winning control of it at auction.
 
@@ -170,7 +170,7 @@ class Reporter(Woken):
                 salt = self.derive_salt(variable, note.objective_ppm)
                 yield id_, RevealReport(note.variable, note.round, note.objective_ppm, salt)
 
-    async def _await(self, id_: bytes, ordered: Ordered) -> None:
+    async def _await(self, id_: bytes, ordered: SubmittedOperation) -> None:
         try:
             await ordered.wait()
         except Rejection as refused:

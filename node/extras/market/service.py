@@ -19,7 +19,7 @@ from node.problem import Problem, not_found
 from node.services.direct_prices import PriceLister
 from node.services.fact_pages import read_fact_page
 from node.tasks.capability_names import choose_capability, list_names
-from protocols.auction.screening import Evidence, Screening
+from protocols.auction.screening import ScreenFinding, Screening
 from protocols.extras.anomalies.watch import Anomaly
 from protocols.ledger.market_model import Market
 from protocols.tasks.quotes import RequestedTerms, make_quote
@@ -176,7 +176,7 @@ class MarketService:
             first=desk.first, last=desk.last, skipped=desk.skipped, anomalies=tuple(found)
         )
 
-    def _describe(self, found: Evidence, names: dict[bytes, str]) -> schemas.ScreenEvidence:
+    def _describe(self, found: ScreenFinding, names: dict[bytes, str]) -> schemas.ScreenEvidence:
         about = None
         if found.about is not None:
             is_account = self._place.chain.state.stake.has(found.about)

@@ -8,7 +8,7 @@ from crdt.facts.market import VariableTerms
 from econode.text.quantities import Unclear, read_whole
 from identity.keys import compute_peer_id
 from node.extras.market import schemas
-from node.extras.market.reporter import Reporter
+from node.extras.market.reporter import VariableReporter
 from node.extras.market.service import PREFIX_MIN
 from node.ledger.rows import FactRow
 from node.place import Place
@@ -31,7 +31,7 @@ class VariableService:
     docs/spec/protocol-operations.md with `-` for `_`.
     """
 
-    def __init__(self, place: Place, reporter: Reporter) -> None:
+    def __init__(self, place: Place, reporter: VariableReporter) -> None:
         self._place = place
         self._node = place.node
         self._reporter = reporter

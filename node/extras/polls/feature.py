@@ -4,12 +4,12 @@ question by signed ballots.
 
 from node.extras.polls.handlers import PollHandlers
 from node.extras.polls.representative import Representative
-from node.extras.polls.service import Polls
+from node.extras.polls.service import PollService
 from node.feature import Feature, Metric
 
 FEATURE = Feature(
     handlers=PollHandlers,
-    per_node=(Polls, Representative),
+    per_node=(PollService, Representative),
     metrics=(
         Metric("econode_ballots_waiting", "gauge", (), "Own ballots that are still published."),
         Metric("econode_ballots_carried_total", "counter", (), "Ballots carried as a member."),

@@ -48,7 +48,7 @@ logger = logging.getLogger("econode.polls")
 _RETRY_MS = 4_000
 
 
-class Polls:
+class PollService:
     """Opens, reads and votes in the polls of the committee `main`. Methods raise Problem."""
 
     def __init__(self, node: NodeContext) -> None:

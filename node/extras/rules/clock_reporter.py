@@ -13,7 +13,7 @@ from node.place import Place
 from node.services.trading import find_refusal
 from protocols.ledger.members import clocks
 from protocols.ledger.operations.members import ReportClock
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.consensus")
 
@@ -54,7 +54,7 @@ class ClockReporter:
             return False
         return clocks.is_far_behind(books, read_clock_ms()) and not place.seat.catch_up.is_behind()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.facts:
             if type(fact) is TimeCorrected:
                 logger.warning(

@@ -17,9 +17,9 @@ from econode.errors import Error
 from econode.machine.package_index import PYTHON, PYTHONS
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers, is_involved
+from node.agents.capabilities import SoldCapabilities, is_involved
 from node.home.capability import OtherPython, make_spec
-from node.home.config import Capability, Config
+from node.home.config import CapabilityConfig, Config
 from node.home.folder import NATIVE_NAME
 from node.logger.lines import about
 from node.machine.beat import await_beat
@@ -41,7 +41,7 @@ _RETRY_SECONDS = 60.0
 """After a failed attempt to get a version, wishes for it are ignored for this long."""
 
 
-def _list_entries(config: Config) -> list[Capability]:
+def _list_entries(config: Config) -> list[CapabilityConfig]:
     """The entries of config.toml that offer `native` or its unchecked variant. Entries with a
     specification of the owner's own are left out: they are different capabilities, which
     `econode.Executor` never asks for.
@@ -56,7 +56,7 @@ def _list_entries(config: Config) -> list[Capability]:
     ]
 
 
-def copy_entry_for(item: Capability, interpreter: Interpreter) -> OtherPython:
+def copy_entry_for(item: CapabilityConfig, interpreter: Interpreter) -> OtherPython:
     """Copy the configured offer `item` for another Python interpreter. The copy keeps its buyers,
     prices and permissions.
     """
@@ -75,7 +75,7 @@ class OtherPythons:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._entries = _list_entries(node.config)
         self._folder = node.home.path.absolute() / NATIVE_NAME / python_downloads.FOLDER
         self._missing = {python: -inf for python in PYTHONS if python != PYTHON and self._entries}

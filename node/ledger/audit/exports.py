@@ -37,7 +37,7 @@ from protocols.ledger.proofs.archive import (
 
 
 @dataclass(slots=True)
-class Exported:
+class ExportCounts:
     """Counts of the bytes and records that an export wrote."""
 
     bytes: int = 0
@@ -69,13 +69,13 @@ def export_logs(
     *,
     committee: bytes | None = None,
     author: bytes | None = None,
-) -> Exported:
+) -> ExportCounts:
     """Write the ledger's logs to `target`. Raises Problem.
 
     By default all logs are written. `committee` selects that committee's and its ancestors', which
     prove it; `author` selects one peer's.
     """
-    counts = Exported()
+    counts = ExportCounts()
     with open_readonly(ledger) as connection:
         connection.execute("BEGIN")  # one snapshot for all queries
         check_not_light(connection, ledger)

@@ -19,7 +19,7 @@ from crdt.facts import CommitteeFormed, decode_fact
 from identity.errors import EconodeError, InvalidSchema
 from node.ledger.audit import proven
 from node.ledger.audit.prove import ProofReader, prove_about
-from node.ledger.audit.proven import About, Proven, ProvenItem, Trust
+from node.ledger.audit.proven import About, Proven, ProvenItem, TrustRoots
 from node.ledger.audit.verify import make_chain
 from node.ledger.file import open_readonly
 from node.problem import Problem
@@ -39,7 +39,7 @@ _DAY_MS = 86_400_000
 
 def prove_formed(
     path: Path,
-    trust: Trust,
+    trust: TrustRoots,
     committee: bytes,
     about: About,
     id_: str,
@@ -67,7 +67,7 @@ def prove_formed(
             members_proof = prove_members(path, main_anchor, committee)
             _, anchor = verify_members_proof(members_proof, committee, trust, anchor_ms)
             document = proven.make_document(
-                about, id_, facts_proof, Trust(trust.genesis, anchor), 0, item
+                about, id_, facts_proof, TrustRoots(trust.genesis, anchor), 0, item
             )
         except EconodeError as error:
             failures.append(error.detail if isinstance(error, Problem) else str(error))
@@ -85,7 +85,7 @@ def prove_formed(
     return best
 
 
-def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[str]) -> Proven:
+def check_document(data: bytes, trust: TrustRoots, now_ms: int, trusted: Collection[str]) -> Proven:
     """Verify a saved proof document from `main` or from a formed committee.
 
     `trusted` has the names or ids of the formed committees that the reader trusts. Raises Problem
@@ -104,7 +104,7 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
         inner = json.dumps({**parse_json(data.decode()), "proof": _to_base64(facts_proof)})
     except ValueError as error:
         raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
-    document = proven.check_document(inner.encode(), Trust(trust.genesis, anchor), now_ms)
+    document = proven.check_document(inner.encode(), TrustRoots(trust.genesis, anchor), now_ms)
     if document.about not in _SUBJECTS:
         raise InvalidSchema(f"a formed committee proves tasks and results, got {document.about}")
     if name not in trusted and document.committee not in trusted:
@@ -130,7 +130,7 @@ def _find_formed_proof(document: bytes) -> bytes | None:
 
 
 def verify_members_proof(
-    proof: bytes, committee: bytes, trust: Trust, now_ms: int
+    proof: bytes, committee: bytes, trust: TrustRoots, now_ms: int
 ) -> tuple[str, Anchor]:
     """A formed committee's name and anchor (trusted member list), from `main`'s `proof`.
 

@@ -19,11 +19,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from crdt.heads import Prover
-from crdt.replica import Change, Replica, ReplicaFull
+from crdt.replica import MergeEffect, Replica, ReplicaFull
 from identity import schema
 from identity.errors import InvalidBytes
 from node.ledger.audit.loading import InvalidArchive, load_archive, make_transferred, run_with_loop
-from node.ledger.audit.verify import Report, verify_ledger
+from node.ledger.audit.verify import AuditReport, verify_ledger
 from node.ledger.audit.verify_logs import check_logs
 from node.ledger.epoch_ends import read_kept
 from node.ledger.ledger import Ledger
@@ -45,7 +45,7 @@ Progress = Callable[[str], None]
 
 
 @dataclass(slots=True)
-class Imported:
+class ImportCounts:
     """Counts of the records that an import added.
 
     `skipped_authors` counts peers whose logs were left out because they never held credits here.
@@ -60,7 +60,7 @@ class Imported:
     committees: list[bytes] = field(default_factory=list)
 
 
-def verify_archive(source: Path, genesis: Genesis) -> Report:
+def verify_archive(source: Path, genesis: Genesis) -> AuditReport:
     """Check an exported file against `genesis` alone. A malformed file is a finding, too."""
     with tempfile.TemporaryDirectory() as folder:
         _, report = load_and_check(source, Path(folder), genesis)
@@ -69,7 +69,7 @@ def verify_archive(source: Path, genesis: Genesis) -> Report:
 
 def import_archive(
     source: Path, target: Path, genesis: Genesis, now_ms: int, tell: Progress = lambda _: None
-) -> Imported:
+) -> ImportCounts:
     """Verify the exported file `source`, and merge it into the ledger `target`.
 
     The caller must hold the lock of the node's home. `now_ms` is the wall clock. Raises Problem if
@@ -102,13 +102,13 @@ _TEMP_FOLDER_PREFIX = ".import-"
 
 def load_and_check(
     source: Path, folder: Path, genesis: Genesis
-) -> tuple[LogsHeader | None, Report]:
+) -> tuple[LogsHeader | None, AuditReport]:
     """Load an exported file into a new ledger in `folder`, and verify that ledger."""
     ledger_path = folder / _TEMP_LEDGER_NAME
     try:
         header = load_archive(source, ledger_path, genesis)
     except InvalidArchive as error:
-        report = Report()
+        report = AuditReport()
         report.add("file", f"record {error.record}", error.reason)
         return None, report
     report = (
@@ -122,9 +122,9 @@ def load_and_check(
     return header, report
 
 
-def _check_peers(ledger_path: Path, genesis: Genesis) -> Report:
+def _check_peers(ledger_path: Path, genesis: Genesis) -> AuditReport:
     """Verify an export that holds only peers' logs, and so has no credits to count."""
-    report = Report(without_committees=True)
+    report = AuditReport(without_committees=True)
     prover = Prover(genesis.compute_network_id(), {})
     with closing(
         sqlite3.connect(f"{ledger_path.absolute().as_uri()}?mode=ro", uri=True)
@@ -137,7 +137,7 @@ class _Merger:
     """Adds one checked ledger to another."""
 
     def __init__(self, genesis: Genesis, header: LogsHeader, now_ms: int) -> None:
-        self.counts = Imported(committees=list(header.committees))
+        self.counts = ImportCounts(committees=list(header.committees))
         self._genesis = genesis
         self._header = header
         self._now_ms = now_ms
@@ -283,7 +283,7 @@ class _Merger:
             ):
                 await self._store_change(author, change, local)
 
-    async def _store_change(self, author: bytes, change: Change, local: Ledger) -> None:
+    async def _store_change(self, author: bytes, change: MergeEffect, local: Ledger) -> None:
         if change.begun is not None:
             local.append_log_entry(change.begun.entry, change.begun.proof)
         for proven in change.entries:
@@ -306,7 +306,7 @@ async def _read_forks(ledger: Ledger) -> dict[bytes, list[bytes]]:
 
 async def _replay_into(
     author: bytes, ledger: Ledger, forks: list[bytes], replica: Replica
-) -> AsyncIterator[Change]:
+) -> AsyncIterator[MergeEffect]:
     """Merge an author's log and fork proofs from a ledger into `replica`, yielding changes."""
     try:
         async for change in replay_log(ledger, author, replica):

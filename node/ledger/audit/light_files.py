@@ -23,7 +23,7 @@ from protocols.genesis import MEMBERS_MAX
 from protocols.ledger.proofs.light import (
     BUNDLE_BYTES_MAX,
     Anchor,
-    Proven,
+    ProvenFacts,
     StaleAnchor,
     decode_bundle,
     verify_bundle,
@@ -81,7 +81,7 @@ def write_anchor(path: Path, anchor: Anchor) -> None:
     write_output(path, msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n")
 
 
-def verify_file(path: Path, anchor: Anchor, now_ms: int) -> Proven:
+def verify_file(path: Path, anchor: Anchor, now_ms: int) -> ProvenFacts:
     """Verify the light proof at `path`, and return its proven content. Raises Problem."""
     remedy = (
         "get the proof again, from another node (econode ledger prove), and check it against the"
@@ -117,7 +117,7 @@ def explain_unproven(path: Path, remedy: str) -> Iterator[None]:
         ) from None
 
 
-def describe(proven: Proven) -> dict[str, Any]:
+def describe(proven: ProvenFacts) -> dict[str, Any]:
     """The proof's verified content, as data that can be encoded as JSON."""
     return {
         "proven": True,

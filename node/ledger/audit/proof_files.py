@@ -7,14 +7,16 @@ from pathlib import Path
 
 from node.ledger.audit.formed_proofs import check_document
 from node.ledger.audit.light_files import explain_unproven
-from node.ledger.audit.proven import DOCUMENT_BYTES_MAX, Proven, Trust
+from node.ledger.audit.proven import DOCUMENT_BYTES_MAX, Proven, TrustRoots
 from node.machine.files import read_bounded
 from node.problem import Problem
 from node.text.files import decode_text, explain_binary, read_text
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 
 
-def verify_document(path: Path, trust: Trust, now_ms: int, trusted: Collection[str] = ()) -> Proven:
+def verify_document(
+    path: Path, trust: TrustRoots, now_ms: int, trusted: Collection[str] = ()
+) -> Proven:
     """Verify the API response saved at `path` against its proof, and return it. `trusted` names the
     committees, besides the founding one, whose proofs are accepted. Raises Problem.
     """

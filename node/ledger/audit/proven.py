@@ -88,7 +88,7 @@ class Proven(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Trust:
+class TrustRoots:
     """The roots of trust: the genesis, and an anchor (the members at some time since)."""
 
     genesis: Genesis
@@ -96,7 +96,12 @@ class Trust:
 
 
 def make_document(
-    about: About, id_: str, proof: bytes, trust: Trust, now_ms: int, item: ProvenItem | None = None
+    about: About,
+    id_: str,
+    proof: bytes,
+    trust: TrustRoots,
+    now_ms: int,
+    item: ProvenItem | None = None,
 ) -> Proven:
     """Verify `proof`, and build the document about `id_`. Raises StaleAnchor or InvalidBytes."""
     if about in STATES or (about == "cell" and is_state(proof)):
@@ -121,7 +126,7 @@ def make_document(
     )
 
 
-def check_document(data: bytes, trust: Trust, now_ms: int) -> Proven:
+def check_document(data: bytes, trust: TrustRoots, now_ms: int) -> Proven:
     """Parse and verify a saved document; JSON spacing, escapes and key order may differ.
 
     Raises StaleAnchor, or InvalidBytes if anything in it does not follow from its proof.
@@ -148,7 +153,9 @@ def _canonical_json(data: bytes) -> str:
         raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
 
 
-def _make_state_document(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
+def _make_state_document(
+    about: About, id_: str, proof: bytes, trust: TrustRoots, now_ms: int
+) -> Proven:
     bundle = decode_state(proof)
     proven = verify_state(bundle, trust.anchor, now_ms)
     chain = _load_snapshot(trust.genesis, bundle.state, proven.position, proven.head)

@@ -55,7 +55,7 @@ MakeApplication = Callable[[Founding, Committee], ReplayApplication]
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class LedgerFinding:
     """What is wrong, and where. `row` is the row's key in words, such as "main/12/3"."""
 
     table: str
@@ -64,14 +64,14 @@ class Finding:
 
 
 @dataclass(slots=True)
-class Part:
+class CommitteeResults:
     """The results for one committee.
 
     `is_conserved`: its credits add up, and it paid the starting credits of each committee that it
     formed.
     """
 
-    report: Report
+    report: AuditReport
     name: str
     id: bytes
     batches: int = 0
@@ -116,17 +116,17 @@ class Part:
 
 
 @dataclass(slots=True)
-class Report:
+class AuditReport:
     """What was checked and found. At most FINDINGS_MAX findings are kept, all are counted.
 
     `parts` has the results for each committee, the founding committee first. `position`, `epoch`,
     `head` and `totals` are the founding committee's; the counts are sums over all committees.
     """
 
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[LedgerFinding] = field(default_factory=list)
     problems: int = 0
     log_entries: int = 0
-    parts: list[Part] = field(default_factory=list)
+    parts: list[CommitteeResults] = field(default_factory=list)
     without_committees: bool = False
     """Whether only peers' logs were checked, so that there are no credits to conserve."""
 
@@ -208,7 +208,7 @@ class Report:
     def add(self, table: str, row: str, problem: str) -> None:
         self.problems += 1
         if len(self.findings) < FINDINGS_MAX:
-            self.findings.append(Finding(table, row, problem))
+            self.findings.append(LedgerFinding(table, row, problem))
 
 
 def make_chain(genesis: Founding, committee: Committee) -> Chain:
@@ -218,14 +218,14 @@ def make_chain(genesis: Founding, committee: Committee) -> Chain:
 
 def verify_ledger(
     path: Path | str, genesis: Genesis, make_application: MakeApplication = make_chain
-) -> Report:
+) -> AuditReport:
     """Check the ledger at `path` against `genesis`; reads one snapshot and writes nothing.
 
     Raises LedgerError when the file is missing, no ledger, or of another network or version.
     """
     committee = genesis.make_committee()
     network = committee.network
-    report = Report()
+    report = AuditReport()
     with closing(_open(path)) as connection:
         try:
             _check_file(connection, str(path), network)
@@ -267,7 +267,7 @@ def _check_file(connection: sqlite3.Connection, path: str, network: bytes) -> No
     check_network(path, network_ids, network)
 
 
-def _check_integrity(connection: sqlite3.Connection, report: Report) -> bool:
+def _check_integrity(connection: sqlite3.Connection, report: AuditReport) -> bool:
     """SQLite's own check: indexes against tables, and the types and checks of the schema."""
     for (line,) in connection.execute(f"PRAGMA integrity_check({FINDINGS_MAX})"):
         if line != b"ok":
@@ -279,7 +279,7 @@ class _CommitteeWalk:
     """Checks a committee, then those that it formed and this ledger holds, and so on."""
 
     def __init__(
-        self, connection: sqlite3.Connection, report: Report, make_application: MakeApplication
+        self, connection: sqlite3.Connection, report: AuditReport, make_application: MakeApplication
     ) -> None:
         self.voters: dict[bytes, tuple[Voters, ...]] = {}
         self._committees: dict[bytes, list[Committee]] = {}
@@ -291,7 +291,7 @@ class _CommitteeWalk:
         todo = [(name, founding, committee)]
         while todo:
             name, founding, committee = todo.pop(0)
-            part = Part(self._report, name, committee.id)
+            part = CommitteeResults(self._report, name, committee.id)
             self._report.parts.append(part)
             check = CommitteeCheck(self._connection, committee, part)
             check.run(self._make_application(founding, committee))
@@ -321,7 +321,7 @@ class _CommitteeWalk:
 
 
 def _report_unknown_committees(
-    connection: sqlite3.Connection, known: Collection[bytes], report: Report
+    connection: sqlite3.Connection, known: Collection[bytes], report: AuditReport
 ) -> None:
     placeholders = ", ".join("?" * len(known))
     for table, key in _list_tables(connection):
@@ -351,7 +351,7 @@ def _format_key(value: Any) -> str:
     return value.hex()[:16] if isinstance(value, bytes) else str(value)
 
 
-def _record_totals(part: Part, check: CommitteeCheck) -> None:
+def _record_totals(part: CommitteeResults, check: CommitteeCheck) -> None:
     part.epoch = check.committees[-1].epoch
     part.totals = check.stake.totals()
     part.is_conserved = check.stake.is_conserved() and all(

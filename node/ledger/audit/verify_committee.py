@@ -31,7 +31,7 @@ from protocols.ledger.requests import parse_request
 from protocols.messages import compute_batch_digest
 from protocols.pbft.application import Application
 from protocols.pbft.committee import Committee, make_epochs
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.proof import check_commit_proof
 
 LIST_BYTES_MAX = 64 * 1024 * 1024
@@ -41,7 +41,7 @@ Found = tuple[Row | None, Row | None, list[Row] | None]
 """A batch, an entry and the records of one position."""
 
 
-class Reporter(Protocol):
+class CommitteeReporter(Protocol):
     """The part of the verification report that `CommitteeCheck` writes to."""
 
     batches: int
@@ -66,7 +66,7 @@ class CommitteeCheck:
     """Checks one committee's rows. `stake` has the balances as computed from its stored facts."""
 
     def __init__(
-        self, connection: sqlite3.Connection, committee: Committee, report: Reporter
+        self, connection: sqlite3.Connection, committee: Committee, report: CommitteeReporter
     ) -> None:
         self.stake = StakeView()
         self.formed: list[tuple[int, CommitteeFormed]] = []
@@ -263,7 +263,7 @@ class CommitteeCheck:
             self._add_finding("entries", f"{position}", "its root is not that of its records")
         return bytes(digest)
 
-    def _check_batch(self, position: int, batch: Row | None) -> list[Request] | None:
+    def _check_batch(self, position: int, batch: Row | None) -> list[VerifiedOperation] | None:
         """Check a batch's signatures; returns its operations, or None if it cannot be executed."""
         if batch is None:
             self._add_finding("batches", f"{position}", "missing")
@@ -289,7 +289,7 @@ class CommitteeCheck:
         self._report.operations += len(loaded)
         return loaded
 
-    def _parse_signed_request(self, data: bytes) -> Request:
+    def _parse_signed_request(self, data: bytes) -> VerifiedOperation:
         request, statement = parse_request(data, self._committee)
         self._check_signature(statement)
         return request
@@ -301,7 +301,7 @@ class CommitteeCheck:
         self,
         application: Replay | None,
         position: int,
-        requests: list[Request] | None,
+        requests: list[VerifiedOperation] | None,
         batch: Row | None,
     ) -> log.Entry | None:
         """The entry that executing the batch gives; None once the replay had to stop."""

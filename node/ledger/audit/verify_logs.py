@@ -18,13 +18,13 @@ from protocols.ledger.evidence import (
 )
 
 
-class Reporter(Protocol):
+class LogReporter(Protocol):
     log_entries: int
 
     def add(self, table: str, row: str, problem: str) -> None: ...
 
 
-def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter) -> None:
+def check_logs(connection: sqlite3.Connection, prover: Prover, report: LogReporter) -> None:
     """Check that each entry is signed and links to the one before, and each fork proof is valid.
 
     Entries before the point where an author compacted its log may be missing.
@@ -74,7 +74,7 @@ def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter)
 
 
 def check_evidence(
-    connection: sqlite3.Connection, network: bytes, find: FindCommittee, report: Reporter
+    connection: sqlite3.Connection, network: bytes, find: FindCommittee, report: LogReporter
 ) -> None:
     """Check that each row of evidence proves the offence under which it is filed.
 

@@ -21,7 +21,7 @@ from node.ledger.commands.archive import app
 
 if TYPE_CHECKING:
     from node.home.folder import Home
-    from node.maintenance.backup_file import Manifest
+    from node.maintenance.backup_file import BackupManifest
 
 _HOUR_MS = 3_600_000
 _AGE_MS_MAX = 10 * 366 * 24 * _HOUR_MS
@@ -226,7 +226,7 @@ def _hint_start(json: bool, *, is_current: bool) -> None:
 
 
 def _show_restored(
-    manifest: Manifest, node_home: Home, votes_are_current: bool, json: bool
+    manifest: BackupManifest, node_home: Home, votes_are_current: bool, json: bool
 ) -> None:
     document = _describe(manifest) | {
         "home": str(node_home.path),
@@ -330,7 +330,7 @@ def _is_key_encrypted(path: Path) -> bool:
     return is_sealed(read_text(path, SMALL_FILE_BYTES_MAX))
 
 
-def _describe(manifest: Manifest) -> dict[str, Any]:
+def _describe(manifest: BackupManifest) -> dict[str, Any]:
     return {
         "peer_id": manifest.peer_id,
         "network": manifest.network,

@@ -33,7 +33,7 @@ from node.commands.trust import read_trusted
 from node.problem import Problem
 
 if TYPE_CHECKING:
-    from node.ledger.audit.verify import Report
+    from node.ledger.audit.verify import AuditReport
     from node.schemas.log import Gap, LogPage
 
 ENTRIES_MAX = 256
@@ -300,7 +300,7 @@ def _verify_ledger(home: Path | None, json: bool) -> None:
     _show_report(report, "move it away and start: the node fetches it again from its peers", json)
 
 
-def _show_report(report: Report, damage_remedy: str, json: bool) -> None:
+def _show_report(report: AuditReport, damage_remedy: str, json: bool) -> None:
     from node.ledger.replay import OTHER_RULES_REMEDY
 
     document = report.describe()

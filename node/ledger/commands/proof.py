@@ -24,7 +24,7 @@ from node.commands.reading import read_cell_name, read_peer, read_subject
 
 if TYPE_CHECKING:
     from node.ledger.audit.proven import Proven
-    from protocols.extras.graphs.receipt import Checked, Receipt
+    from protocols.extras.graphs.receipt import Checked, GraphReceipt
 
 Asked = Subject
 DETAIL_CHARS_MAX = 160
@@ -144,12 +144,12 @@ def verify(
     from node.home.folder import read_genesis
     from node.ledger.audit.light_files import read_anchor
     from node.ledger.audit.proof_files import check_result, verify_document
-    from node.ledger.audit.proven import Trust
+    from node.ledger.audit.proven import TrustRoots
     from protocols.ledger.proofs.light import make_anchor
 
     trusted_genesis = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
     trusted = make_anchor(trusted_genesis) if anchor is None else read_anchor(anchor)
-    trust = Trust(trusted_genesis, trusted)
+    trust = TrustRoots(trusted_genesis, trusted)
     now_ms = time.time_ns() // 1_000_000
     receipt = read_receipt(file)
     if receipt is not None:
@@ -162,7 +162,7 @@ def verify(
     show(proven, json, lambda: _render(proven, trusted.committee))
 
 
-def _render_receipt(receipt: Receipt, checked: Checked) -> list[str]:
+def _render_receipt(receipt: GraphReceipt, checked: Checked) -> list[str]:
     from identity.keys import compute_peer_id
 
     pairs: list[tuple[str, object]] = [("proof", "sound"), ("about", "a graph of tasks")]

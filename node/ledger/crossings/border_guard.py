@@ -27,7 +27,7 @@ from protocols.ledger.operations.operation import Import
 from protocols.ledger.proofs import light
 from protocols.ledger.requests import parse_request
 from protocols.messages import CERTIFICATE_BYTES_MAX
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.border")
 
@@ -59,7 +59,7 @@ class BorderGuard:
     def list_alarms(self) -> list[str]:
         return list_closing(self._places.values())
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         place = self._places.get(executed.committee)
         if place is None:
             return

@@ -25,11 +25,11 @@ from identity.errors import EconodeError
 from node.ledger.crossings.border_state import find_obstacle
 from node.ledger.crossings.prove import EXPORTS_READ_MAX, prove_import, prove_renewal
 from node.logger.lines import about
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import Place
 from node.schemas.refusals import Rejection
 from protocols.ledger.operations.operation import ITEMS_MAX, Export, Import, Transfer
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.carrier")
 
@@ -85,7 +85,7 @@ class Carrier:
         """
         self._changed = trio.Event()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         self._wake()
 
     def on_transferred(self, transferred: Transferred) -> None:
@@ -194,7 +194,7 @@ class Carrier:
         await self._import(source, target, backlog)
 
     async def _await_import(
-        self, source: Place, target: Place, operation: Ordered, backlog: _Backlog
+        self, source: Place, target: Place, operation: SubmittedOperation, backlog: _Backlog
     ) -> None:
         try:
             await operation.wait()

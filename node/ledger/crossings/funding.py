@@ -16,17 +16,17 @@ from msgspec.structs import replace
 
 from crdt.facts import Exported, Fact, Rejected, TaskEnded, TaskOpened, decode_fact
 from identity.errors import EconodeError, InvalidBytes
-from node.grants.costs import Part, compute_task_cost_max, list_parts
+from node.grants.costs import CostPart, compute_task_cost_max, list_parts
 from node.grants.purse import reserving
 from node.ledger import funding_notes
 from node.ledger.crossings.border_state import is_shut
 from node.ledger.crossings.schemas import Stage
-from node.ledger.funding_notes import ENDED, Funding
+from node.ledger.funding_notes import ENDED, FundingNote
 from node.ledger.projections import compute_deltas
 from node.ledger.troubles import is_fatal
 from node.logger.lines import about
 from node.network.replication.receipts import NotHeld
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.pbft.driver import read_clock_ms
 from node.place import NodeContext, Place
 from node.problem import Problem
@@ -35,7 +35,7 @@ from node.services import once
 from protocols.ledger.operations.operation import AnyBody, Export, OpenTasks, TaskSpec
 from protocols.ledger.requests import parse_request
 from protocols.ledger.task_model import compute_task_id
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.funding")
 
@@ -59,12 +59,12 @@ class Funder:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._open: dict[bytes, Funding] = {}
-        self._pending_operations: dict[bytes, Ordered] = {}
+        self._open: dict[bytes, FundingNote] = {}
+        self._pending_operations: dict[bytes, SubmittedOperation] = {}
         """For each funding, by its id, the signed operation whose outcome is not known yet."""
         self._changed = trio.Event()
         self._started: set[bytes] = set()
-        self._steps: dict[Stage, Callable[[Funding], Awaitable[Funding]]] = {
+        self._steps: dict[Stage, Callable[[FundingNote], Awaitable[FundingNote]]] = {
             "leaving": self._export_credits,
             "crossing": self._await_import,
             "opening": self._begin_tasks,
@@ -75,7 +75,7 @@ class Funder:
 
     # --- events from the consensus driver -----------------------------------------------------
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if self._open:
             self._wake()
 
@@ -95,7 +95,7 @@ class Funder:
         """True while credits in `committee` belong to a funding that is under way."""
         return any(committee == funding.target for funding in self._open.values())
 
-    async def begin(self, source: Place, target: Place, tasks: Sequence[TaskSpec]) -> Funding:
+    async def begin(self, source: Place, target: Place, tasks: Sequence[TaskSpec]) -> FundingNote:
         """Start a funding, and return once its first operation is stored. Raises Problem."""
         if len(self._open) >= OPEN_MAX:
             raise Problem(
@@ -108,7 +108,7 @@ class Funder:
         amount = compute_amount(target, tasks)
         body = Export(target.id, self._node.key.public, amount)
         parts = [
-            Part("funding", part.most) if part.kind == "sum" else part
+            CostPart("funding", part.most) if part.kind == "sum" else part
             for part in list_parts(source, body)
         ]
         async with reserving(source, parts) as hold:
@@ -119,7 +119,7 @@ class Funder:
                     " progress"
                 )
                 raise Problem("too-many-operations", detail, status=409)
-            funding = Funding(
+            funding = FundingNote(
                 id=operation.request.digest,
                 source=source.id,
                 target=target.id,
@@ -139,7 +139,7 @@ class Funder:
 
     @contextmanager
     def _send_after_storing(
-        self, funding: Funding, place: Place, operation: Ordered
+        self, funding: FundingNote, place: Place, operation: SubmittedOperation
     ) -> Iterator[None]:
         """Send the operation after the `with` block that stores it, even if the block fails.
 
@@ -222,7 +222,7 @@ class Funder:
             )
         self._started.discard(id_)
 
-    async def _store(self, funding: Funding) -> None:
+    async def _store(self, funding: FundingNote) -> None:
         is_open = funding.stage not in ENDED
         self._node.ledger.put_funding(funding.id, is_open, funding_notes.encode(funding))
         await self._node.ledger.flush()
@@ -234,7 +234,7 @@ class Funder:
 
     # --- steps: each returns the funding in its next stage ------------------------------------
 
-    async def _export_credits(self, funding: Funding) -> Funding:
+    async def _export_credits(self, funding: FundingNote) -> FundingNote:
         source, target = self._get_places(funding)
         body = Export(target.id, self._node.key.public, funding.amount)
         try:
@@ -253,12 +253,12 @@ class Funder:
             exported_position=position,
         )
 
-    async def _await_import(self, funding: Funding) -> Funding:
+    async def _await_import(self, funding: FundingNote) -> FundingNote:
         source, target = self._get_places(funding)
         await self._wait_arrival(source, target, funding.sent_number)
         return replace(funding, stage="opening")
 
-    async def _begin_tasks(self, funding: Funding) -> Funding:
+    async def _begin_tasks(self, funding: FundingNote) -> FundingNote:
         """Open the tasks in the target committee. If that fails, go on to return the credits."""
         _, target = self._get_places(funding)
         try:
@@ -276,7 +276,7 @@ class Funder:
             funding, stage="working", statement=b"", opened=ids, opened_position=position
         )
 
-    async def _await_tasks(self, funding: Funding) -> Funding:
+    async def _await_tasks(self, funding: FundingNote) -> FundingNote:
         _, target = self._get_places(funding)
         state = target.chain.state
         await self._wait_for(
@@ -287,7 +287,7 @@ class Funder:
         )
         return self._plan_return(funding, await self._compute_balance_change(funding, target), "")
 
-    def _plan_return(self, funding: Funding, change: int, reason: str) -> Funding:
+    def _plan_return(self, funding: FundingNote, change: int, reason: str) -> FundingNote:
         """Move to the stage that returns unspent credits.
 
         `change` is the net effect of the tasks on the account's balance: negative if they cost
@@ -298,7 +298,7 @@ class Funder:
         unspent = max(0, funding.amount + change - fee)
         return replace(funding, stage="returning", statement=b"", returned=unspent, reason=reason)
 
-    async def _return_unspent(self, funding: Funding) -> Funding:
+    async def _return_unspent(self, funding: FundingNote) -> FundingNote:
         source, target = self._get_places(funding)
         state = target.chain.state
         me = self._node.key.public
@@ -327,14 +327,16 @@ class Funder:
             returned_position=position,
         )
 
-    async def _await_return(self, funding: Funding) -> Funding:
+    async def _await_return(self, funding: FundingNote) -> FundingNote:
         source, target = self._get_places(funding)
         await self._wait_arrival(target, source, funding.back_number)
         return replace(funding, stage=_get_final_stage(funding))
 
     # --- helpers of the steps -----------------------------------------------------------------
 
-    async def _submit_once(self, funding: Funding, place: Place, body: AnyBody) -> tuple[Fact, int]:
+    async def _submit_once(
+        self, funding: FundingNote, place: Place, body: AnyBody
+    ) -> tuple[Fact, int]:
         """Submit or resume this stage's operation; return its ledger event and log position.
 
         Raises Rejection or _StepFailed.
@@ -369,7 +371,7 @@ class Funder:
                 return outcome
             funding = replace(funding, statement=b"")
 
-    async def _wait_nonce_used(self, funding: Funding, place: Place) -> None:
+    async def _wait_nonce_used(self, funding: FundingNote, place: Place) -> None:
         """Wait until no other pending operation of this node uses the same nonce as the funding's
         stored operation.
 
@@ -382,7 +384,7 @@ class Funder:
             lambda: all(pending.nonce != nonce for pending in place.account.get_pending())
         )
 
-    async def _find_outcome(self, funding: Funding, place: Place) -> tuple[Fact, int] | None:
+    async def _find_outcome(self, funding: FundingNote, place: Place) -> tuple[Fact, int] | None:
         """Find the stored operation's event and position in the log; None if it never took effect.
 
         Raises Rejection if it was refused, _StepFailed if this node lacks that part of the log.
@@ -417,7 +419,7 @@ class Funder:
             )
         return None
 
-    def _compute_task_ids(self, funding: Funding, place: Place) -> tuple[bytes, ...]:
+    def _compute_task_ids(self, funding: FundingNote, place: Place) -> tuple[bytes, ...]:
         """The ids that the tasks get if the stored operation is the one that opens them."""
         stored = self._open[funding.id]
         request, _ = parse_request(stored.statement, place.committee)
@@ -429,7 +431,7 @@ class Funder:
             for index in range(len(funding.tasks))
         )
 
-    async def _compute_balance_change(self, funding: Funding, target: Place) -> int:
+    async def _compute_balance_change(self, funding: FundingNote, target: Place) -> int:
         """Return how much the ended tasks changed this node's balance, free and held credits
         together. The result is negative if they cost credits.
 
@@ -449,7 +451,7 @@ class Funder:
                 total -= compute_task_cost_max(target, spec)
         return total
 
-    async def _gather_receipts(self, funding: Funding, target: Place) -> tuple[bytes, ...]:
+    async def _gather_receipts(self, funding: FundingNote, target: Place) -> tuple[bytes, ...]:
         """Collect signed receipts in which members confirm that they store the tasks' inputs.
 
         Raises NotHeld after RECEIPT_TRIES_MAX tries.
@@ -485,42 +487,42 @@ class Funder:
 
     # --- small helpers ------------------------------------------------------------------------
 
-    def _get_places(self, funding: Funding) -> tuple[Place, Place]:
+    def _get_places(self, funding: FundingNote) -> tuple[Place, Place]:
         return self._node.places[funding.source], self._node.places[funding.target]
 
-    def _find_submitting_place(self, funding: Funding) -> Place | None:
+    def _find_submitting_place(self, funding: FundingNote) -> Place | None:
         """This node's state in the committee to which the current stage submits its operation."""
         id_ = funding.source if funding.stage == "leaving" else funding.target
         return self._node.places.get(id_)
 
-    def _get_nonce(self, funding: Funding) -> int:
+    def _get_nonce(self, funding: FundingNote) -> int:
         place = self._find_submitting_place(funding)
         if place is None or not funding.statement:
             return 0
         request, _ = parse_request(funding.statement, place.committee)
         return request.operation.nonce
 
-    def _pin_inputs(self, funding: Funding) -> None:
+    def _pin_inputs(self, funding: FundingNote) -> None:
         """Keep the tasks' inputs in the blob store until the funding ends."""
         store = self._node.blobs.store.store
         for digest in {spec.input for spec in funding.tasks}:
             if store.has(digest):
                 store.pin(digest)
 
-    def _unpin_inputs(self, funding: Funding) -> None:
+    def _unpin_inputs(self, funding: FundingNote) -> None:
         store = self._node.blobs.store.store
         for digest in {spec.input for spec in funding.tasks}:
             if store.has(digest):
                 store.unpin(digest)
 
 
-async def _sign_with_retries(place: Place, body: AnyBody) -> Ordered:
+async def _sign_with_retries(place: Place, body: AnyBody) -> SubmittedOperation:
     while (operation := place.account.prepare(body)) is None:
         await trio.sleep(PREPARE_PAUSE_SECONDS)
     return operation
 
 
-def _get_final_stage(funding: Funding) -> Stage:
+def _get_final_stage(funding: FundingNote) -> Stage:
     return "failed" if funding.reason else "done"
 
 

@@ -24,8 +24,7 @@ from node.ledger.crossings.schemas import (
     Reopened,
     ReopenRequest,
 )
-from node.ledger.funding_notes import ENDED, decode
-from node.ledger.funding_notes import Funding as Note
+from node.ledger.funding_notes import ENDED, FundingNote, decode
 from node.place import Place
 from node.problem import Problem, ambiguous, not_found
 from node.services import once
@@ -205,7 +204,7 @@ def _check_bridge_open(source: Place, target: Place) -> None:
         raise obstacle
 
 
-def _describe_funding(target: Place, record: Note) -> Funding:
+def _describe_funding(target: Place, record: FundingNote) -> Funding:
     return Funding(
         id=record.id.hex(),
         source=name_neighbour(target, record.source),

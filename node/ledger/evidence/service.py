@@ -16,13 +16,13 @@ from node.ledger.evidence.schemas import (
     EvidenceState,
     Punishment,
 )
-from node.monitoring.evidence import Case, Docket
+from node.monitoring.evidence import Docket, EvidenceCase
 from node.pages import cut_page
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.services.orders import order
 from protocols.ledger import evidence
-from protocols.ledger.evidence import Claim, Evidence, UnknownMembers
+from protocols.ledger.evidence import AllegedOffence, Evidence, UnknownMembers
 from protocols.ledger.operations.operation import Accuse, AccuseCommittee
 
 SLASHES_READ_MAX = 1_000
@@ -80,7 +80,7 @@ class EvidenceService:
 
     # --- submitting ---------------------------------------------------------------------------
 
-    async def _verify_and_record(self, proof: Evidence) -> Claim:
+    async def _verify_and_record(self, proof: Evidence) -> AllegedOffence:
         docket = self._node.services[Docket]
         try:
             claim = evidence.read_claim(proof, self._node.network)
@@ -104,7 +104,7 @@ class EvidenceService:
                 " contradict each other: docs/spec/protocol.md, Evidence",
             ) from None
 
-    def _explain_unknown_members(self, claim: Claim) -> Problem:
+    def _explain_unknown_members(self, claim: AllegedOffence) -> Problem:
         if claim.committee in self._node.places:
             return Problem(
                 "expired",
@@ -119,7 +119,9 @@ class EvidenceService:
             "submit it to a node that takes part in that committee, or follows it",
         )
 
-    def _choose_punishing_committees(self, claim: Claim, committee: str | None) -> Sequence[Place]:
+    def _choose_punishing_committees(
+        self, claim: AllegedOffence, committee: str | None
+    ) -> Sequence[Place]:
         if claim.kind == "votes":
             places = [self._node.places[claim.committee]]
         else:
@@ -137,7 +139,7 @@ class EvidenceService:
             )
         return chosen
 
-    async def _accuse(self, place: Place, claim: Claim, proof: Evidence) -> None:
+    async def _accuse(self, place: Place, claim: AllegedOffence, proof: Evidence) -> None:
         if place.accuser.is_pending(claim.offender):
             raise Problem(
                 "already-ordered",
@@ -177,7 +179,7 @@ class EvidenceService:
 
     # --- known cases --------------------------------------------------------------------------
 
-    def _list_cases(self) -> list[Case]:
+    def _list_cases(self) -> list[EvidenceCase]:
         """List all known cases: the offences of members and committees, newest first, and then the
         cases in which a peer signed two versions of its own log.
         """
@@ -192,12 +194,12 @@ class EvidenceService:
         replica = self._node.logs.replica
         return replica.get_forks() + replica.list_former_forks()
 
-    def _to_case(self, fork: ForkProof) -> Case:
+    def _to_case(self, fork: ForkProof) -> EvidenceCase:
         proof = evidence.from_fork(fork)
         claim = evidence.read_claim(proof, self._node.network)
-        return Case(claim, proof, None, float("inf"))
+        return EvidenceCase(claim, proof, None, float("inf"))
 
-    def _find(self, prefix: str) -> Case:
+    def _find(self, prefix: str) -> EvidenceCase:
         matches = [case for case in self._list_cases() if case.claim.id.hex().startswith(prefix)]
         if not matches:
             raise not_found("evidence", prefix, "`econode evidence list` shows the known offences")
@@ -225,7 +227,9 @@ class EvidenceService:
                 )
         return slashes
 
-    def _describe(self, case: Case, slashes: dict[tuple[bytes, bytes], Punishment]) -> EvidenceItem:
+    def _describe(
+        self, case: EvidenceCase, slashes: dict[tuple[bytes, bytes], Punishment]
+    ) -> EvidenceItem:
         claim = case.claim
         place = self._node.places.get(claim.committee)
         name = claim.committee.hex() if place is None else place.name
@@ -253,7 +257,7 @@ class EvidenceService:
         )
 
     def _list_punishments(
-        self, claim: Claim, slashes: dict[tuple[bytes, bytes], Punishment]
+        self, claim: AllegedOffence, slashes: dict[tuple[bytes, bytes], Punishment]
     ) -> list[Punishment]:
         node = self._node
         if claim.kind == "log":
@@ -277,7 +281,7 @@ class EvidenceService:
         unknown = Punishment(what="slashed", committee=place.name)
         return [slashes.get((place.id, claim.offender), unknown)]
 
-    def _compute_state(self, claim: Claim, is_punished: bool) -> EvidenceState:
+    def _compute_state(self, claim: AllegedOffence, is_punished: bool) -> EvidenceState:
         if is_punished:
             return "punished"
         places = self._node.places.values()

@@ -14,16 +14,16 @@ from msgspec.structs import replace
 from econode.formats.pack_format import compute_item_bytes
 from node.agents.fit import find_misfit
 from node.agents.supply import read_supply
-from node.grants.costs import Part, compute_task_cost_max
+from node.grants.costs import CostPart, compute_task_cost_max
 from node.grants.purse import ASKER, reserving
 from node.ledger.growth.grown import GrownCommittees
 from node.logger.lines import about
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection
 from node.schemas.tasks import TaskBatch
-from node.tasks.capability_names import Chosen
+from node.tasks.capability_names import ChosenCapability
 from node.tasks.run_times import RunTimes
 from node.tasks.schemas import PackSize
 from node.tasks.specs import choose_for, make_specs
@@ -52,7 +52,7 @@ class Chooser:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._avoided_until: dict[bytes, float] = {}
-        self._last_transfers: dict[bytes, Ordered] = {}
+        self._last_transfers: dict[bytes, SubmittedOperation] = {}
         """By committee, the operation that last sent credits there."""
 
     @property
@@ -71,7 +71,7 @@ class Chooser:
             and self._grown.follows_any()
         )
 
-    async def quote(self, batch: TaskBatch) -> tuple[Chosen, int]:
+    async def quote(self, batch: TaskBatch) -> tuple[ChosenCapability, int]:
         """Return the batch's capability, and the most that its first task can cost."""
         first = replace(batch, tasks=batch.tasks[:1])
         (spec,) = await make_specs(self._node.main, first, has_budget=True)  # it buys nothing
@@ -110,12 +110,12 @@ class Chooser:
         usable = self._grown.list_usable()
         return [place for place in usable if self._avoided_until.get(place.id, now) <= now]
 
-    def choose_capability(self, batch: TaskBatch) -> Chosen:
+    def choose_capability(self, batch: TaskBatch) -> ChosenCapability:
         verification = batch.options.get_verification()
         return choose_for(self._node.main, batch.tasks[0].capability, verification)
 
     async def choose_place(
-        self, batch: TaskBatch, capability: Chosen, cost_max: int
+        self, batch: TaskBatch, capability: ChosenCapability, cost_max: int
     ) -> tuple[Place, int]:
         """Choose the committee that gets the next tasks of the batch. Return it, and how many tasks
         from the front of the batch go there.
@@ -140,11 +140,11 @@ class Chooser:
         )
         return places[best.committee], min(count, affordable.get(best.committee, count))
 
-    def _read_queue(self, place: Place, capability: Chosen) -> Queue:
+    def _read_queue(self, place: Place, capability: ChosenCapability) -> Queue:
         me = self._node.key.public
         return buying.read_queue(place.chain.state, me, capability.id, capability.verification)
 
-    def _list_queues(self, batch: TaskBatch, capability: Chosen) -> list[Queue]:
+    def _list_queues(self, batch: TaskBatch, capability: ChosenCapability) -> list[Queue]:
         """List the queues of the grown committees that can run the tasks within their budget.
 
         A committee that would check results less strictly than the founding one is left out.
@@ -167,7 +167,7 @@ class Chooser:
         )
         return [queue for queue in queues if queue.slots]
 
-    def _fits_budget(self, place: Place, batch: TaskBatch, capability: Chosen) -> bool:
+    def _fits_budget(self, place: Place, batch: TaskBatch, capability: ChosenCapability) -> bool:
         """Whether a seller in `place` is known to take each task for the budget, if one is set.
 
         Without this check, the committee would open a task that no seller takes, and let it fail.
@@ -232,14 +232,14 @@ class Chooser:
                     extra=about("growth_step_failed", step="sent"),
                 )
 
-    async def _send_credits(self, place: Place, amount: int) -> Ordered | None:
+    async def _send_credits(self, place: Place, amount: int) -> SubmittedOperation | None:
         """Send `amount` credits to this node's account in `place`; None if nothing was sent.
 
         The credits stay the owner's, so the request's API token is charged only the transfer fees.
         """
         main = self._node.main
         fees = _ROUND_TRIP_FEES * main.chain.state.parameters.operation_fee
-        async with reserving(main, [Part("fee", fees)] if fees else []) as hold:
+        async with reserving(main, [CostPart("fee", fees)] if fees else []) as hold:
             transfer = main.account.prepare(Export(place.id, self._node.key.public, amount))
             if transfer is None:
                 return None

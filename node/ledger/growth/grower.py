@@ -18,15 +18,15 @@ from identity.errors import EconodeError
 from node.home.config import COMMITTEES_MAX
 from node.ledger.crossings.funding import Funder
 from node.ledger.crossings.homing import CreditHolder
-from node.ledger.growth.grown import Funds, GrownCommittees, read_report
+from node.ledger.growth.grown import GrownCommittees, GrowthFunds, read_report
 from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.service_set import Sample
 from protocols.ledger.committee_model import Formed
 from protocols.ledger.growth.buying import IDLE_MS, compute_withdrawal
 from protocols.ledger.growth.consent import can_export, has_joined, is_trusted, sum_credits
-from protocols.ledger.growth.forming import Founder
-from protocols.ledger.growth.load import REPORT_LOCATION, Gauge, Report, encode_load_report
+from protocols.ledger.growth.forming import CommitteeFounder
+from protocols.ledger.growth.load import REPORT_LOCATION, CommitteeLoad, Gauge, encode_load_report
 from protocols.ledger.growth.working import CommitteeChooser, plan_move
 from protocols.ledger.operations.operation import AnyBody, Bond, Export, FormCommittee
 
@@ -53,7 +53,7 @@ class Grower(CreditHolder):
         self._settings = node.config.growth
         self._grown = node.services[GrownCommittees]
         self._consent = consent = self._grown.consent
-        self._founder = Founder(consent)
+        self._founder = CommitteeFounder(consent)
         self._mover = CommitteeChooser(consent)
         self._gauge = Gauge(consent)
         self._selling_in: set[bytes] = set()
@@ -78,7 +78,7 @@ class Grower(CreditHolder):
                 if funds is not None:
                     await self._take_step(reports, funds)
 
-    async def _take_step(self, reports: dict[bytes, Report], funds: Funds) -> None:
+    async def _take_step(self, reports: dict[bytes, CommitteeLoad], funds: GrowthFunds) -> None:
         """Plan and submit at most one operation, as a member, a seller or a buyer. A second one
         would be planned with `funds` that the first has made out of date. The steps as a member and
         as a seller return whether they submitted one.
@@ -93,7 +93,9 @@ class Grower(CreditHolder):
 
     # --- as a member --------------------------------------------------------------------------
 
-    async def _step_as_member(self, reports: dict[bytes, Report], funds: Funds) -> bool:
+    async def _step_as_member(
+        self, reports: dict[bytes, CommitteeLoad], funds: GrowthFunds
+    ) -> bool:
         main = self._node.main
         body = self._founder.plan(main.chain.state, reports, funds.allowance, _POLL_MS)
         if body is None or len(self._node.places) >= COMMITTEES_MAX:
@@ -121,7 +123,9 @@ class Grower(CreditHolder):
 
     # --- as a seller --------------------------------------------------------------------------
 
-    async def _step_as_seller(self, reports: dict[bytes, Report], funds: Funds) -> bool:
+    async def _step_as_seller(
+        self, reports: dict[bytes, CommitteeLoad], funds: GrowthFunds
+    ) -> bool:
         node = self._node
         me = self._consent.me
         main = self._node.main
@@ -154,7 +158,7 @@ class Grower(CreditHolder):
             self._connect_to_members([])
         return False
 
-    async def _fund_and_bond(self, place: Place, funds: Funds) -> bool:
+    async def _fund_and_bond(self, place: Place, funds: GrowthFunds) -> bool:
         main = self._node.main
         in_transit = funds.in_transit[place.id]
         if any(isinstance(operation.body, Bond) for operation in place.account.get_pending()):
@@ -199,7 +203,7 @@ class Grower(CreditHolder):
 
     # --- as a buyer ---------------------------------------------------------------------------
 
-    async def _step_as_buyer(self, funds: Funds) -> None:
+    async def _step_as_buyer(self, funds: GrowthFunds) -> None:
         """Follow all grown committees, and return to `main` the credits that lie idle in one."""
         node = self._node
         me = self._consent.me

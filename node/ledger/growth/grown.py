@@ -17,20 +17,25 @@ from node.ledger.crossings.carrier import count_waiting, list_exports
 from node.place import NodeContext, Place
 from protocols.ledger.committee_model import Formed
 from protocols.ledger.growth.consent import (
-    Consent,
+    GrowthConsent,
     can_export,
     compute_allowance,
     is_trusted,
     list_grown,
 )
-from protocols.ledger.growth.load import REPORT_LOCATION, Report, decode_load_report, merge_reports
+from protocols.ledger.growth.load import (
+    REPORT_LOCATION,
+    CommitteeLoad,
+    decode_load_report,
+    merge_reports,
+)
 from protocols.ledger.operations.operation import ConsentCommittee, Export
 
 STEPS = ("proposed", "consented", "sent", "bonded", "returned")
 
 
 @dataclass(frozen=True, slots=True)
-class Funds:
+class GrowthFunds:
     """This node's credits for grown committees. `allowance` is how many more it may send to them,
     and `in_transit` is how many are in transit to each, by committee id.
     """
@@ -50,7 +55,7 @@ class GrownCommittees:
         self._node = node
         settings = node.config.growth
         me = node.key.public
-        self.consent = Consent(
+        self.consent = GrowthConsent(
             me=me,
             peers=frozenset([me, *map(parse_peer_id, settings.peers)]),
             credits_max=settings.credits_max,
@@ -119,7 +124,7 @@ class GrownCommittees:
         has_quorum = len(connected.intersection(place.committee.members)) >= place.committee.q
         return place.id in self._caught_up and has_quorum and not place.seat.is_halted
 
-    async def read_funds(self) -> Funds | None:
+    async def read_funds(self) -> GrowthFunds | None:
         """Compute how many credits may still go to grown committees, and those in transit.
 
         None while a pending operation of this node may move credits. Raises LedgerError.
@@ -158,10 +163,10 @@ class GrownCommittees:
                 # so send no more credits until all have arrived.
                 allowance = 0
             in_transit[place.id] = sum(fact.amount for _, fact in exports if fact.to == me)
-        return Funds(max(0, allowance - in_transit.total()), in_transit)
+        return GrowthFunds(max(0, allowance - in_transit.total()), in_transit)
 
 
-def read_report(node: NodeContext, formed: Formed) -> Report | None:
+def read_report(node: NodeContext, formed: Formed) -> CommitteeLoad | None:
     """A committee's load, merged from its founders' reports; None before the first report."""
     reports = []
     for key in formed.members:

@@ -12,7 +12,7 @@ from node.api.handlers.base import Handlers, handles
 from node.ledger.growth import routes
 from node.ledger.growth.schemas import TaskEvents
 from node.opener import PLACES_MAX
-from node.schemas.events import Start, list_events
+from node.schemas.events import StreamStart, list_events
 from node.schemas.log import FactEvent
 
 WAIT_SECONDS_MAX = 20
@@ -69,7 +69,7 @@ class GrowthHandlers(Handlers):
         return answer(TaskEvents(events=tuple(events), after=next_cursors))
 
 
-def _parse_start(id_: str) -> Start:
+def _parse_start(id_: str) -> StreamStart:
     start = parse_event_id(id_)
     if start is None:
         raise invalid("after", "a committee's name, `@` and the id of an event, such as main@12")

@@ -17,7 +17,7 @@ from node.problem import Problem
 from node.schemas.committees import Committee
 from node.schemas.tasks import TaskBatch, TasksSubmitted
 from node.services import once
-from node.tasks.capability_names import Chosen
+from node.tasks.capability_names import ChosenCapability
 from node.tasks.items import split_id
 from node.tasks.service import TaskService
 from node.tasks.versions import list_capability_names
@@ -101,7 +101,7 @@ class SpreadService:
         return matches[0] if matches else committee
 
     async def _submit_in(
-        self, place: Place, batch: TaskBatch, capability: Chosen | None
+        self, place: Place, batch: TaskBatch, capability: ChosenCapability | None
     ) -> TasksSubmitted:
         """Submit the tasks in `place`, with the `capability` chosen in `main`, if one is given."""
         self._grown.used_at[place.id] = trio.current_time()
@@ -133,7 +133,7 @@ def _must_wait_problem(detail: str) -> Problem:
     return Problem("must-wait", detail, remedy="try again in a moment", status=403)
 
 
-def _pin_capability(batch: TaskBatch, capability: Chosen) -> TaskBatch:
+def _pin_capability(batch: TaskBatch, capability: ChosenCapability) -> TaskBatch:
     """Return the batch with its capability's name replaced by the id and the verification that were
     chosen in `main`, so that another committee runs the same capability.
     """

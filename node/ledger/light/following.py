@@ -1,9 +1,9 @@
 """Keeps a light node's state current, from updates that the committee's members send it.
 
 A light node does not hold the log. Each update, a "brief", covers its own account and tasks, and
-counts once enough members agree on it (the sans-I/O `Follower` decides that). This module stores
-briefs in the ledger, loads them into the state, and notifies the listeners. It also asks members
-about other accounts and the market.
+counts once enough members agree on it (the sans-I/O `BriefFollower` decides that). This module
+stores briefs in the ledger, loads them into the state, and notifies the listeners. It also asks
+members about other accounts and the market.
 """
 
 import hashlib
@@ -32,7 +32,7 @@ from node.problem import Problem
 from protocols.bounded import put_newest
 from protocols.ledger.briefs.content import Brief, BriefedAccount, BriefedEntry
 from protocols.ledger.briefs.excerpt import Excerpt
-from protocols.ledger.briefs.follower import Follower, Update
+from protocols.ledger.briefs.follower import BriefFollower, Update
 from protocols.ledger.briefs.messages import (
     FEATURE,
     PAYLOAD_BYTES_MAX,
@@ -46,7 +46,7 @@ from protocols.ledger.proofs import light
 from protocols.ledger.task_rules.rows import make_task_row
 from protocols.pbft.core import Core
 from protocols.router import AnyHop
-from protocols.step import Executed, Transferred
+from protocols.step import BatchToStore, Transferred
 
 logger = logging.getLogger("econode.light")
 
@@ -61,7 +61,7 @@ WAIT_SECONDS_MAX = 10.0
 """The longest wait for members that agree on an answer."""
 
 
-class Following:
+class LightFollowing:
     """Follows one committee for a light node. Await `load`, then `run`."""
 
     def __init__(
@@ -83,7 +83,7 @@ class Following:
         self.on_members_changed: Callable[[], None] = lambda: None
         """Called when the members have changed."""
         self._store = ExcerptStore(ledger, core.committee.id)
-        self._follower = Follower(core.committee, core.me)
+        self._follower = BriefFollower(core.committee, core.me)
         self._excerpt = Excerpt()
         self._updates: deque[Update] = deque()
         self._unconfirmed_peers: set[bytes] = set()
@@ -113,10 +113,10 @@ class Following:
         for end in await read_kept(self._ledger, committee.id):
             committee = light.follow_end(committee, end)
         self.seat.enter(committee)
-        self._follower = Follower(committee, self._me)
+        self._follower = BriefFollower(committee, self._me)
         if brief is not None:
             self._excerpt.apply(brief)
-            self._follower = Follower(committee, self._me, brief.position, self._excerpt.tasks)
+            self._follower = BriefFollower(committee, self._me, brief.position, self._excerpt.tasks)
             self._follower.head = brief.head
             self._load_excerpt()
 
@@ -377,9 +377,9 @@ class Following:
         return Transferred(*where, b"", 0, b"", b"", (), ())
 
 
-def _to_executed(entry: BriefedEntry) -> Executed:
+def _to_executed(entry: BriefedEntry) -> BatchToStore:
     batch = to_batch(entry)
-    return Executed(
+    return BatchToStore(
         batch.committee,
         batch.position,
         batch.digest,

@@ -10,7 +10,7 @@ from protocols.messages import CommitteeMessage
 from protocols.pbft.catch_up import CatchUp
 from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.pbft.restore import make_core
 from protocols.router import Seat
 from protocols.step import Persist, Step
@@ -57,7 +57,7 @@ class LightSeat(Seat):
     def resign(self, now_ms: int) -> Step:
         return Step()
 
-    def on_own_requests(self, requests: Iterable[Request], now_ms: int) -> Step:
+    def on_own_requests(self, requests: Iterable[VerifiedOperation], now_ms: int) -> Step:
         return Step()
 
     def handle(self, peer: bytes, message: CommitteeMessage, now_ms: int) -> Step:

@@ -16,7 +16,7 @@ from libp2p.network.stream.exceptions import StreamEOF, StreamError
 
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.swarm import DialError
 from node.network.links.wire import READ_BYTES
 from node.place import NodeContext
@@ -47,7 +47,7 @@ async def fetch_genesis(key: PrivateKey, peer: bytes | None, address: str) -> tu
 
     The node must know the account of `key`, and must be `peer` if that is given. Raises Problem.
     """
-    host = Host(key.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
+    host = Libp2pHost(key.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(host.run)
         try:
@@ -61,7 +61,7 @@ async def fetch_genesis(key: PrivateKey, peer: bytes | None, address: str) -> tu
 
 
 async def _request_genesis(
-    host: Host, key: PrivateKey, peer: bytes | None, address: str
+    host: Libp2pHost, key: PrivateKey, peer: bytes | None, address: str
 ) -> tuple[bytes, Genesis] | Problem:
     fallback = "or copy genesis.json from any partner's home, and give it with --genesis FILE"
     try:

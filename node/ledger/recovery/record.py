@@ -44,7 +44,7 @@ class Split(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-class Source(msgspec.Struct, frozen=True):
+class ChosenPeer(msgspec.Struct, frozen=True):
     """The peer whose history the owner chose with `econode ledger rejoin`. Until this node has
     executed `position`, it takes batches only from `peer`.
     """
@@ -54,7 +54,7 @@ class Source(msgspec.Struct, frozen=True):
     peer: PeerId
 
 
-class Record(msgspec.Struct, frozen=True, kw_only=True):
+class RecoveryRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The content of the file."""
 
     format: Annotated[int, msgspec.Meta(le=1)] = 1
@@ -65,13 +65,13 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     """For each committee, the time of the owner's decision to keep this node's history. A
     conflicting history that was signed up to that time no longer stops this node.
     """
-    source: Source | None = None
+    source: ChosenPeer | None = None
     cuts: dict[CommitteeHex, U63] = {}
     """For each committee that was rejoined: the position of the split. The
     home's other files are yet to be rewound to it.
     """
 
-    def settle(self, committee: str, now_ms: int) -> Record:
+    def settle(self, committee: str, now_ms: int) -> RecoveryRecord:
         """Return this record with the owner's decision to keep this node's history.
 
         The decision is dated late enough to cover all known splits, even one whose signers' clocks
@@ -82,12 +82,15 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, settled_ms=self.settled_ms | {committee: until_ms})
 
 
-def read_record(home: Path) -> Record:
+def read_record(home: Path) -> RecoveryRecord:
     """The home's recovery record, which is empty if its file is missing. Raises Problem."""
     effect_of_deleting = "splits are then found again when the peers connect"
-    return read_json(home / FILE, Record, FILE_BYTES_MAX, effect_of_deleting) or Record()
+    return (
+        read_json(home / FILE, RecoveryRecord, FILE_BYTES_MAX, effect_of_deleting)
+        or RecoveryRecord()
+    )
 
 
-def write_record(home: Path, record: Record) -> None:
+def write_record(home: Path, record: RecoveryRecord) -> None:
     """Write the recovery record. Raises Problem, and then leaves the file unchanged."""
     write_json(home / FILE, record)

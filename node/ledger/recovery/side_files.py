@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from econode.gateways import a2a_tasks
 from econode.machine.databases import NewerFormat, open_database
-from node.feature import Cut, Rewinder, load_features
+from node.feature import HistoryCut, Rewinder, load_features
 from node.grants.book import GrantBook
 from node.ledger.recovery.record import write_record
 from node.ledger.recovery.splits import Splits
@@ -31,7 +31,7 @@ _POLL_SECONDS = 0.1
 class _A2aTasks:
     """Rewinds the A2A gateway's record of which token may read which task."""
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         node = cut.place.node
         path = node.home.path / a2a_tasks.FILE
         if not (cut.is_exact and path.exists()):
@@ -64,8 +64,8 @@ def list_rewinders() -> dict[str, type[Rewinder]]:
 
 
 class SideFiles:
-    """Rewinds each file that refers to the ledger to a `Cut`: the position from which the history
-    was discarded. A file that fails raises an alarm, and does not hold up the others."""
+    """Rewinds each file that refers to the ledger to a `HistoryCut`: the position from which the
+    history was discarded. A file that fails raises an alarm, and does not hold up the others."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -78,13 +78,13 @@ class SideFiles:
         while self._get_cuts():
             await trio.sleep(_POLL_SECONDS)
             for place in filter(self._is_ready_to_rewind, list(self._node.places.values())):
-                await self.rewind(Cut(place, place.chain.get_position() + 1))
+                await self.rewind(HistoryCut(place, place.chain.get_position() + 1))
         await trio.sleep_forever()
 
     def list_alarms(self) -> list[str]:
         return list(self._alarms.values())
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         await cut.place.flush()
         for name, service in list_rewinders().items():
             try:
@@ -103,7 +103,7 @@ class SideFiles:
     async def _finish_rejoin(self) -> None:
         for committee, position in self._get_cuts().items():
             if place := self._node.places.get(bytes.fromhex(committee)):
-                await self.rewind(Cut(place, position))
+                await self.rewind(HistoryCut(place, position))
             else:
                 self._forget_cut(committee)
 
@@ -122,7 +122,7 @@ class SideFiles:
         position = self._get_cuts().get(place.id.hex())
         if position is None or may_lack_own_operations(place):
             return False
-        return Cut(place, position).is_exact
+        return HistoryCut(place, position).is_exact
 
     def _find_obstacle(self, place: Place) -> Problem | None:
         """Hold back new operations, which would take the ids of lost tasks and tabs."""

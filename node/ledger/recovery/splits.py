@@ -22,7 +22,7 @@ from identity.errors import InvalidBytes, InvalidCertificate
 from identity.keys import compute_peer_id, parse_peer_id
 from node.ledger.recovery.record import (
     SPLITS_MAX,
-    Record,
+    RecoveryRecord,
     Split,
     read_record,
     write_record,
@@ -33,7 +33,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext, Place
 from node.problem import Problem
 from protocols.bounded import put_newest
-from protocols.ledger.splits import OwnBatch, Search, compute_digest
+from protocols.ledger.splits import OwnBatch, SplitSearch, compute_digest
 from protocols.messages import (
     COMMIT_KIND,
     VOTE_BYTES_MAX,
@@ -94,7 +94,7 @@ class Splits:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self.record = Record()
+        self.record = RecoveryRecord()
         self._file_error = ""
         self._peers: dict[tuple[bytes, bytes], _PeerLog] = {}
         self._pending_fetches: dict[
@@ -273,7 +273,7 @@ class Splits:
             if split is not None and await self._must_check_split_position(place, split, status):
                 last = min(shared, split.position)
             heads_match = await self._has_same_head(place, status, last)
-            search = Search(0 if heads_match else last)  # 0: nothing is left to compare
+            search = SplitSearch(0 if heads_match else last)  # 0: nothing is left to compare
             while (position := search.position) is not None:
                 answer = await self._fetch(place, peer, position)
                 search.handle_answer(

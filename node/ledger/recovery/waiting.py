@@ -16,7 +16,7 @@ import trio
 from crdt.facts import Bucket
 from crdt.replica import LOG_ENTRIES_MAX, ReplicaFull
 from identity.keys import compute_peer_id, parse_peer_id
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.ledger.recovery.light_nodes import LightCheck
 from node.ledger.recovery.schemas import (
     AwaitedPartner,
@@ -265,7 +265,9 @@ class RestoreWait:
     async def _end_wait(self, place: Place) -> None:
         was_alone = place.seat.core.memory.is_waiting_alone()
         if was_alone:
-            await self._node.services[SideFiles].rewind(Cut(place, place.chain.get_position() + 1))
+            await self._node.services[SideFiles].rewind(
+                HistoryCut(place, place.chain.get_position() + 1)
+            )
         self._node.driver.force_post(place.seat.end_wait)
         await self._wait_for_driver()
         if was_alone and not place.seat.core.memory.is_restored:

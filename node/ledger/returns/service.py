@@ -14,7 +14,7 @@ from crdt.facts import load_own_fact
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from identity.schema import U63, U63_MAX, Key
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.home.credits import choose_return_ppm
 from node.ledger.returns.schemas import DailyShare, Returns, Surplus
 from node.machine.json_files import read_json, write_json
@@ -125,7 +125,7 @@ class ReturnFlow:
 
     def _list_returnable(self, record: _File) -> dict[bytes, int]:
         """The earnings without the price of urgent turns. Otherwise bids would cost nothing."""
-        surcharges = self._node.services[Sales].count_surcharges()
+        surcharges = self._node.services[HostedSales].count_surcharges()
         return {key: credits - surcharges[key] // MICRO for key, credits in record.earned}
 
     async def _count(self, record: _File) -> _File:

@@ -21,7 +21,7 @@ from node.problem import Problem
 
 if TYPE_CHECKING:
     from node.home.folder import Home
-    from node.ledger.successor.offers import Offer
+    from node.ledger.successor.offers import CheckedSuccessor
 
 _CHANGES_SHOWN = 20
 _OBJECTIONS = {
@@ -108,7 +108,7 @@ def _has_founded(home: Home) -> bool:
     return is_founder and genesis.get_predecessor() is not None and not home.has_history()
 
 
-def _review_offer(home: Home, offer: Offer, accepts_differences: bool) -> None:
+def _review_offer(home: Home, offer: CheckedSuccessor, accepts_differences: bool) -> None:
     """Print how the offer differs from this node's ledger. Raises Problem if it is refused."""
     from identity.keys import compute_peer_id
 
@@ -128,7 +128,7 @@ def _review_offer(home: Home, offer: Offer, accepts_differences: bool) -> None:
         raise Problem("successor-differs", _OBJECTIONS[offer.standing], remedy=remedy, status=409)
 
 
-def _confirm_and_switch(home: Home, offer: Offer, is_confirmed: bool) -> None:
+def _confirm_and_switch(home: Home, offer: CheckedSuccessor, is_confirmed: bool) -> None:
     from identity.keys import compute_peer_id
     from node.ledger.successor import switch
     from protocols.ledger.successor.founding import count_holdings, list_banned

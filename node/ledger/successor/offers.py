@@ -26,7 +26,7 @@ from protocols.messages import CommittedBatch
 _FOLLOW_INSTEAD = "have another owner found the successor, and follow it"
 
 
-class Offer(NamedTuple):
+class CheckedSuccessor(NamedTuple):
     """A checked offer: the file's bytes, the new genesis, and the state that it takes over.
     `standing` and `changes` compare that state with this node's; a light node has none."""
 
@@ -37,7 +37,7 @@ class Offer(NamedTuple):
     changes: dict[bytes, int]
 
 
-def make_offer(home: Home, address: str) -> Offer:
+def make_offer(home: Home, address: str) -> CheckedSuccessor:
     """The offer of a successor that this node founds. Raises Problem."""
     former = home.load_genesis()
     if (own := _read_own_history(home, former)) is None:
@@ -54,10 +54,10 @@ def make_offer(home: Home, address: str) -> Offer:
         proofs.decode_offer(data)  # nobody could follow a file beyond the bounds
     except (InvalidSuccessor, InvalidBytes) as error:
         raise Problem("invalid-successor", str(error), remedy=_FOLLOW_INSTEAD, status=409) from None
-    return Offer(data, genesis, books, "agrees", {})
+    return CheckedSuccessor(data, genesis, books, "agrees", {})
 
 
-def read_offer(home: Home, path: Path) -> Offer | None:
+def read_offer(home: Home, path: Path) -> CheckedSuccessor | None:
     """Check a founder's file. None if the home is in that network already. Raises Problem."""
     former = home.load_genesis()
     try:
@@ -72,15 +72,17 @@ def read_offer(home: Home, path: Path) -> Offer | None:
     check_member_addresses(genesis, path)
     books = history.chain.state.books
     if (own := _read_own_history(home, former)) is None:
-        return Offer(data, genesis, books, None, {})
+        return CheckedSuccessor(data, genesis, books, None, {})
     _, own_history = own
     changes = compare_holdings(own_history.chain.state.books, books)
-    return Offer(data, genesis, books, proofs.judge_history(own_history, history), changes)
+    return CheckedSuccessor(
+        data, genesis, books, proofs.judge_history(own_history, history), changes
+    )
 
 
 def _read_own_history(
     home: Home, genesis: Genesis
-) -> tuple[proofs.FinalProof, proofs.History] | None:
+) -> tuple[proofs.FinalProof, proofs.ProvenHistory] | None:
     """The last state in this node's ledger, with its proof; None if it holds no log."""
     committee = genesis.make_committee()
     collected = []

@@ -20,10 +20,10 @@ from node.home import contacts
 from node.home.config_edits import set_key
 from node.home.config_file import load_config
 from node.home.folder import HOME_MODE, Home, read_genesis
-from node.ledger.successor.offers import Offer
+from node.ledger.successor.offers import CheckedSuccessor
 from node.machine.files import PRIVATE_MODE
 from node.membership.seats import file as seats
-from protocols.calls.accounts import Account
+from protocols.calls.accounts import CallAccount
 from protocols.calls.tabs import verify_total
 from protocols.genesis import Genesis
 from protocols.ledger.successor.debts import carry_debts
@@ -54,7 +54,7 @@ def find_archive(home: Home, successor: Genesis) -> Path:
     return home.path / f"predecessor-{former.network.hex()[:12]}"
 
 
-def begin(home: Home, offer: Offer, key: PrivateKey) -> None:
+def begin(home: Home, offer: CheckedSuccessor, key: PrivateKey) -> None:
     """Commit the home to the successor. Raises OSError or Problem."""
     archive = find_archive(home, offer.genesis)
     archive.mkdir(mode=HOME_MODE, exist_ok=True)
@@ -118,7 +118,7 @@ def _stage_seats(home: Home, staged: Home, genesis: Genesis) -> None:
     seats.write_seats(staged, seats.Seats(request=request, has_asked_owner=former.has_asked_owner))
 
 
-def _stage_debts(home: Home, staged: Home, offer: Offer, key: PrivateKey) -> None:
+def _stage_debts(home: Home, staged: Home, offer: CheckedSuccessor, key: PrivateKey) -> None:
     """Write the unsettled debts of direct calls, as carried over to the successor, to `staged`."""
     target = totals.TotalFile(staged.path / debts.FILE)
     write_atomic(target.path, b"", mode=PRIVATE_MODE)
@@ -130,7 +130,7 @@ def _stage_debts(home: Home, staged: Home, offer: Offer, key: PrivateKey) -> Non
     # A running node drops damaged slots, too.
     for data in totals.TotalFile(home.path / debts.FILE).read().values():
         with suppress(InvalidBytes):
-            debt_records.append(decode_record(data, Account))
+            debt_records.append(decode_record(data, CallAccount))
     for data in totals.TotalFile(home.path / totals.NAME).read().values():
         with suppress(InvalidBytes):
             signed_totals.append(verify_total(data, committee.network, committee.id))

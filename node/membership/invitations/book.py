@@ -16,12 +16,12 @@ from msgspec.structs import replace
 
 from identity.errors import EconodeError
 from identity.keys import PrivateKey
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.membership.invitations.file import Kept, read_file, write_file
 from node.membership.invitations.schemas import DURATION_MS_MAX, Invitation, State
-from node.membership.machines.admission import Admission
+from node.membership.machines.admission import MachineAdmission
 from node.pbft.account import Account
 from node.place import NodeContext
 from node.problem import Problem, not_found
@@ -54,7 +54,7 @@ class InvitationBook:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._admission = node.services[Admission]
+        self._admission = node.services[MachineAdmission]
         self._path = node.home.invitations_path
         self._read: dict[str, Kept] | None = None
         self._write_lock = trio.Lock()
@@ -119,7 +119,7 @@ class InvitationBook:
         await self._reclaim_credits(id_)
         return self.get(id_)
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Forget the returns of credits that the ledger no longer shows."""
         if not (cut.is_main and cut.is_exact):
             return

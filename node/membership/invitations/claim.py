@@ -15,13 +15,13 @@ import trio
 
 from identity.errors import EconodeError
 from identity.keys import PrivateKey
-from node.agents.work.executor import Executor, read_limits
-from node.home.config import Config, Network
+from node.agents.work.executor import CapabilityExecutor, read_limits
+from node.home.config import Config, NetworkConfig
 from node.home.folder import Home
 from node.ledger.ledger import Ledger
 from node.ledger.light.following import TICK_SECONDS
 from node.membership.invitations.genesis import LISTEN, list_contacts
-from node.network.peers.finder import Finder
+from node.network.peers.finder import PeerFinder
 from node.pbft.vote_log import VoteLog
 from node.place import NodeContext, Place, open_place
 from node.problem import Problem
@@ -64,8 +64,8 @@ async def _claim_with_temporary_node(
 ) -> int:
     key = PrivateKey(invitation.seed)
     network = invitation.network
-    config = Config(network=Network(listen=tuple(listen), ipv6=False, light=invitation.light))
-    executor = Executor([], read_limits(config), 1, home.path)
+    config = Config(network=NetworkConfig(listen=tuple(listen), ipv6=False, light=invitation.light))
+    executor = CapabilityExecutor([], read_limits(config), 1, home.path)
     async with Ledger.open(home.ledger_path, network) as ledger:
         vote_log = VoteLog(home.votes_path, network, key.public)
         try:
@@ -76,7 +76,7 @@ async def _claim_with_temporary_node(
             if place.light is not None:
                 node.driver.set_other(place.light)
             node.set_contacts(list_contacts(invitation))
-            finder = Finder(node)
+            finder = PeerFinder(node)
             await place.join()
             async with trio.open_nursery() as nursery:
                 await nursery.start(node.transport.run)

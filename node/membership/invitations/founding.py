@@ -32,7 +32,7 @@ HELLO = b"\x13/multistream/1.0.0\n"
 LINE_BYTES_MAX = 1_024
 
 
-class Founder(msgspec.Struct, frozen=True):
+class FounderIntroduction(msgspec.Struct, frozen=True):
     """The message by which a node introduces itself to the others with which it founds a network.
 
     `network` is the id of the genesis that it has written, if any. `made_ms` is the modification
@@ -67,10 +67,10 @@ def read_founders(text: str) -> Founders:
     return Founders(name.strip(), tuple(addresses))
 
 
-def read_founder(answer: bytes) -> Founder | None:
+def read_founder(answer: bytes) -> FounderIntroduction | None:
     """Decode the answer from a founder's address; None if it is invalid."""
     try:
-        return msgspec.json.decode(answer, type=Founder)
+        return msgspec.json.decode(answer, type=FounderIntroduction)
     except ValueError, RecursionError:
         return None
 
@@ -89,7 +89,7 @@ class Meeting:
         # The genesis's creation time comes from the key files' modification times, and not from the
         # clock, so that an attempt after an interruption computes the same genesis.
         made_ms = home.key_path.stat().st_mtime_ns // 1_000_000
-        self._founders_by_address = {own: Founder(home.load_peer_id(), made_ms)}
+        self._founders_by_address = {own: FounderIntroduction(home.load_peer_id(), made_ms)}
         self._reported_missing = ""
 
     async def run(self, listen: str) -> None:

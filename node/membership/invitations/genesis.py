@@ -17,7 +17,7 @@ from node.network.links.host import NO_STREAM
 from node.network.links.transport import LinkInfo, PeerAddress, Transport
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from node.network.replication.blobs import Blobs
+from node.network.replication.blobs import BlobExchange
 from node.network.router import WAYS_OUT
 from node.problem import Problem
 from protocols.genesis import GENESIS_BYTES_MAX, Genesis, InvalidGenesis, decode_genesis
@@ -80,7 +80,7 @@ async def _fetch(
         transport.send(peer, encode_frame(message))
 
     store = AsyncBlobStore(BlobStore(folder, bytes_max=GENESIS_BYTES_MAX))
-    blobs = Blobs(store, send, read_timer_ms)
+    blobs = BlobExchange(store, send, read_timer_ms)
 
     async def receive() -> None:
         async for inbound in transport.inbound:

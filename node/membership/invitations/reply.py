@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 from identity.keys import PrivateKey
 from node.home.addresses import find_outward_port
-from node.home.config import Network
+from node.home.config import NetworkConfig
 from node.home.distance import Distance, find_host_distance, find_internet_hosts
 from node.home.interfaces import list_hosts
 from node.network.router import WAYS_OUT
@@ -23,7 +23,7 @@ def needs_stun(invitation: Invitation) -> bool:
     )
 
 
-async def list_reply_hosts(invitation: Invitation, network: Network) -> list[str]:
+async def list_reply_hosts(invitation: Invitation, network: NetworkConfig) -> list[str]:
     """This machine's addresses at which the inviter could meet it.
 
     Raises Problem if the obstacle is on this side. The list is empty if it is on the inviter's.
@@ -40,10 +40,10 @@ async def list_reply_hosts(invitation: Invitation, network: Network) -> list[str
     return list(own_hosts.values())
 
 
-def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: Network) -> str:
+def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: NetworkConfig) -> str:
     packed = tuple(ip_address(host).packed for host in hosts)
     # A rendezvous has ports of its own, so it also works for a node that listens on no fixed one.
-    port = find_outward_port(network.listen) or find_outward_port(Network().listen)
+    port = find_outward_port(network.listen) or find_outward_port(NetworkConfig().listen)
     reply = JoinReply(PrivateKey(invitation.seed).public, key, packed, port)
     return format_reply(reply, invitation.network)
 
@@ -62,7 +62,7 @@ def _find_own_hosts() -> dict[Distance, str]:
     }
 
 
-async def _find_outside_host(network: Network) -> str:
+async def _find_outside_host(network: NetworkConfig) -> str:
     from node.network.router.stun import ask_servers  # loads a library
 
     if not network.stun:

@@ -9,10 +9,10 @@ from node.home.addresses import is_public, is_websocket
 from node.home.distance import choose_varied
 from node.membership.invitations.book import ID_DIGITS, InvitationBook, derive_key
 from node.membership.invitations.schemas import Invitation, InvitationLine, InvitationOrder
-from node.membership.machines.admission import Admission
-from node.membership.machines.file import Terms
+from node.membership.machines.admission import MachineAdmission
+from node.membership.machines.file import JoiningTerms
 from node.membership.seats.book import SeatBook
-from node.membership.seats.gate import Gate
+from node.membership.seats.gate import SeatGate
 from node.network.links.address_book import is_usable
 from node.network.links.circuit import is_circuit
 from node.network.router.outside import OutsideWatch
@@ -63,17 +63,19 @@ class InvitationService:
         await node.services[OutsideWatch].refresh()
         _list_contacts(node)  # fail before paying if the line would have no contact
         if wanted.member:
-            node.services[Gate].check_may_admit()
+            node.services[SeatGate].check_may_admit()
         id_seed = secrets.token_bytes() if key is None else key.encode()
         id_ = hashlib.sha256(id_seed).hexdigest()[:ID_DIGITS]
         record = await self._book.add(id_, wanted.credits, wanted.duration_ms)
         account = derive_key(node.key, id_).public
         try:
             if wanted.machines:
-                terms = Terms(wanted.machines, record.expires_ms)
-                node.services[Admission].open(id_, terms, [issued.id for issued in self.list()])
+                terms = JoiningTerms(wanted.machines, record.expires_ms)
+                node.services[MachineAdmission].open(
+                    id_, terms, [issued.id for issued in self.list()]
+                )
             elif wanted.member or (wanted.seat and node.services[SeatBook].may_consent()):
-                node.services[Gate].admit_user_of(account)
+                node.services[SeatGate].admit_user_of(account)
             if not node.main.chain.state.stake.has(account):
                 await order(node.main, Transfer(to=account, amount=record.credits))
         except Problem:
@@ -94,7 +96,7 @@ class InvitationService:
                 seed=derive_key(node.key, id_).seed,
                 credits=issued.credits // (issued.machines or 1),
                 expires_ms=issued.expires_ms,
-                mine=node.services[Admission].make_ticket(id_),
+                mine=node.services[MachineAdmission].make_ticket(id_),
             )
         )
         return InvitationLine(line=line, invitation=issued)

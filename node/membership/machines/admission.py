@@ -6,7 +6,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from node.membership.machines.book import MachineBook
-from node.membership.machines.file import Terms
+from node.membership.machines.file import JoiningTerms
 from node.place import NodeContext
 from protocols.membership.machines.messages import (
     MachinesJoin,
@@ -17,7 +17,7 @@ from protocols.membership.machines.messages import (
 from protocols.membership.machines.records import MachineAdded
 
 
-class Admission:
+class MachineAdmission:
     """Decides which machines may join the owner's group by an invitation.
 
     Invitations are named by their ids in hex. Methods may raise Problem.
@@ -27,7 +27,7 @@ class Admission:
         self._node = node
         self._book = node.services[MachineBook]
 
-    def open(self, id_: str, terms: Terms, listed: Collection[str]) -> None:
+    def open(self, id_: str, terms: JoiningTerms, listed: Collection[str]) -> None:
         """Let machines join by an invitation, and forget those that are no longer `listed`."""
         self._book.ensure_group()
         still_listed = {

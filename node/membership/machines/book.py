@@ -17,12 +17,12 @@ from node.place import NodeContext
 from node.problem import Problem, not_found
 from protocols.membership.machines.records import Change, MachineRemoved, sign_change
 from protocols.membership.machines.reinstating import reinstate
-from protocols.membership.machines.roster import MachineGroup, Roster
+from protocols.membership.machines.roster import MachineGroup, MachineRoster
 
 logger = logging.getLogger("econode.machines")
 
 
-def _has_lost_machines(before: Roster, after: Roster) -> bool:
+def _has_lost_machines(before: MachineRoster, after: MachineRoster) -> bool:
     if before.group != after.group or before.removed != after.removed:
         return True
     return bool(before.machines.keys() - after.machines.keys())
@@ -42,11 +42,11 @@ class MachineBook:
         self._node = node
         self._me = node.key.public
         self.stored = MachinesFile()
-        self.roster: Roster | None = None
+        self.roster: MachineRoster | None = None
         self._listeners = node.services.list_of(RosterListener)
         self._load_error: Problem | None = None
         self._written = self.stored
-        self._rivals: dict[bytes, Roster] = {}
+        self._rivals: dict[bytes, MachineRoster] = {}
         """The rosters of removed machines that hold their own removal to be void."""
 
     @property
@@ -104,14 +104,14 @@ class MachineBook:
                 )
         return doubts
 
-    def note_rival(self, machine: bytes, roster: Roster) -> None:
+    def note_rival(self, machine: bytes, roster: MachineRoster) -> None:
         """Keep the roster that a removed machine has sent, if its remover has left that one."""
         assert self.roster is not None
         remover = self.roster.removals[machine].signer
         if machine in roster.machines and remover not in roster.machines:
             self._rivals[machine] = roster
 
-    def get_current(self) -> Roster | None:
+    def get_current(self) -> MachineRoster | None:
         """The roster, if this machine is on it."""
         if self.roster and self._me in self.roster.machines:
             return self.roster
@@ -139,9 +139,11 @@ class MachineBook:
         )
         return OwnMachines(machines, removed, removed_by)
 
-    def ensure_group(self) -> Roster:
+    def ensure_group(self) -> MachineRoster:
         """Return this machine's group, and begin a new one if it has none."""
-        roster = self.get_current() or Roster(MachineGroup(secrets.token_bytes(32), self._me))
+        roster = self.get_current() or MachineRoster(
+            MachineGroup(secrets.token_bytes(32), self._me)
+        )
         self.adopt(roster)
         return roster
 
@@ -198,9 +200,9 @@ class MachineBook:
         """Apply further records of this machine's group. Also raises InvalidBytes."""
         assert self.roster is not None
         if new := [data for data in records if data not in self.roster.records]:
-            self.adopt(Roster(self.roster.group, [*self.roster.records, *new]))
+            self.adopt(MachineRoster(self.roster.group, [*self.roster.records, *new]))
 
-    def adopt(self, roster: Roster) -> None:
+    def adopt(self, roster: MachineRoster) -> None:
         if self._load_error is not None and (self._node.home.path / FILE).exists():
             raise self._load_error
         self._load_error = None

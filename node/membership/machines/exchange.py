@@ -13,17 +13,17 @@ import trio
 from identity import schema
 from identity.errors import InvalidBytes
 from node.machine.beat import await_beat
-from node.membership.machines.admission import Admission
+from node.membership.machines.admission import MachineAdmission
 from node.membership.machines.book import MachineBook
 from node.membership.machines.joining import Joining
 from node.membership.seats.book import SeatBook
-from node.membership.seats.file import Request
-from node.network.links.rate import Pace
+from node.membership.seats.file import StoredSeatRequest
+from node.network.links.rate import RateLimiter
 from node.place import NodeContext
 from node.problem import Problem
 from protocols.membership.machines import messages
 from protocols.membership.machines.records import MachineRemoved, verify_change
-from protocols.membership.machines.roster import Roster
+from protocols.membership.machines.roster import MachineRoster
 
 CHECKED_PER_SECOND_MAX = 512
 """The most records that are verified per second for all peers that are not the owner's machines."""
@@ -40,7 +40,7 @@ class MachineExchange:
         self._sent: WeakKeyDictionary[Any, messages.MachinesRecords] = WeakKeyDictionary()
         """By connection: the records that were last sent over it."""
         self._withheld: dict[bytes, messages.MachinesRecords] = {}
-        self._rate_limiter = Pace(CHECKED_PER_SECOND_MAX)
+        self._rate_limiter = RateLimiter(CHECKED_PER_SECOND_MAX)
         self._alarm = ""
         self._started = trio.Event()
         self._streams = node.transport.open_side(
@@ -114,7 +114,7 @@ class MachineExchange:
         return 0  # the stream's usual window is enough
 
     def _answer_join(self, peer: bytes, request: messages.MachinesJoin) -> None:
-        if reason := self._node.services[Admission].admit(peer, request):
+        if reason := self._node.services[MachineAdmission].admit(peer, request):
             self.send(peer, messages.MachinesRefuse(request.group, request.invitation, reason))
         else:
             self._forget_sent(peer)
@@ -129,12 +129,15 @@ class MachineExchange:
         if peer not in book.others:  # it may have joined while this machine was off
             await self._rate_limiter.wait(len(message.records) + len(book.roster.records))
         if peer in book.roster.former:
-            book.note_rival(peer, Roster(group, message.records))
+            book.note_rival(peer, MachineRoster(group, message.records))
         if peer in book.roster.removed:
             return
         book.merge(self._withhold_additions(peer, message))
         awaits_confirmation = peer in book.others and peer not in book.stored.informed
-        if awaits_confirmation and book.roster.removed <= Roster(group, message.records).removed:
+        if (
+            awaits_confirmation
+            and book.roster.removed <= MachineRoster(group, message.records).removed
+        ):
             book.change(informed=book.stored.informed | {peer})
             self._forget_sent(peer)  # a new machine has ignored records that came before its own
         self.send_records()
@@ -156,4 +159,4 @@ class MachineExchange:
 
     def _apply_for_seat(self, peer: bytes) -> None:
         if peer in self._node.own_machines and self._node.main.committee.members == (peer,):
-            self._node.services[SeatBook].change(request=Request(None))
+            self._node.services[SeatBook].change(request=StoredSeatRequest(None))

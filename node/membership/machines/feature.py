@@ -2,7 +2,7 @@
 
 from node.feature import Feature
 from node.membership.machines import file
-from node.membership.machines.admission import Admission
+from node.membership.machines.admission import MachineAdmission
 from node.membership.machines.book import MachineBook
 from node.membership.machines.exchange import MachineExchange
 from node.membership.machines.handlers import MachineHandlers
@@ -10,7 +10,7 @@ from node.membership.machines.joining import Joining
 
 FEATURE = Feature(
     handlers=MachineHandlers,
-    per_node=(MachineBook, Admission, Joining, MachineExchange),
+    per_node=(MachineBook, MachineAdmission, Joining, MachineExchange),
     files={file.FILE: file.FILE_BYTES_MAX, file.TICKET_FILE: file.TICKET_BYTES_MAX},
     on_cut={
         file.FILE: "holds records that no committee orders",

@@ -15,7 +15,7 @@ from node.home.folder import Home
 from node.machine.json_files import read_json, write_json
 from node.problem import Problem
 from protocols.membership.machines.messages import MachineTicket
-from protocols.membership.machines.roster import MachineGroup, Roster
+from protocols.membership.machines.roster import MachineGroup, MachineRoster
 
 FILE = "machines.json"
 FILE_BYTES_MAX = 1 << 20
@@ -24,7 +24,7 @@ TICKET_BYTES_MAX = 1 << 10
 _EFFECT_OF_DAMAGE = "this machine must then run `econode join --mine` with a new line"
 
 
-class Terms(msgspec.Struct, frozen=True):
+class JoiningTerms(msgspec.Struct, frozen=True):
     """The number of machines that may join by an invitation, and its end in agreed time."""
 
     uses: U63
@@ -37,7 +37,7 @@ class MachinesFile(msgspec.Struct, frozen=True, kw_only=True):
     format: Annotated[int, msgspec.Meta(le=1)] = 1
     group: MachineGroup | None = None
     records: tuple[bytes, ...] = ()
-    invitations: dict[str, Terms] = {}
+    invitations: dict[str, JoiningTerms] = {}
     informed: frozenset[Key] = frozenset()
     """The machines that have confirmed every removal in `records`."""
     upheld: frozenset[Key] = frozenset()
@@ -48,12 +48,12 @@ class MachinesFile(msgspec.Struct, frozen=True, kw_only=True):
         return replace(self, invitations=ended)
 
 
-def read_machines(home: Home) -> tuple[MachinesFile, Roster | None]:
+def read_machines(home: Home) -> tuple[MachinesFile, MachineRoster | None]:
     """Read machines.json, and build its roster if there is a group. Raises Problem."""
     path = home.path / FILE
     stored = read_json(path, MachinesFile, FILE_BYTES_MAX, _EFFECT_OF_DAMAGE) or MachinesFile()
     try:
-        return stored, Roster(stored.group, stored.records) if stored.group else None
+        return stored, MachineRoster(stored.group, stored.records) if stored.group else None
     except InvalidBytes as error:
         detail = f"{FILE} cannot be read: {error}"
         remedy = f"move it away: {_EFFECT_OF_DAMAGE}"

@@ -6,7 +6,7 @@ from identity.keys import compute_peer_id
 from node.grants.purse import ASKER
 from node.membership.machines.book import MachineBook
 from node.membership.machines.exchange import MachineExchange
-from node.membership.seats.gate import Gate
+from node.membership.seats.gate import SeatGate
 from node.membership.seats.steward import Steward
 from node.place import Place
 from node.problem import Problem, not_found
@@ -25,14 +25,14 @@ async def hand_over(place: Place, machine: bytes) -> Executed:
     assert group is not None
     steward = node.services[Steward]
     with steward.suspend_seat_votes():
-        node.services[Gate].decide(machine, is_admitted=True)
+        node.services[SeatGate].decide(machine, is_admitted=True)
         node.services[MachineExchange].send(machine, MachinesTakeSeat(group.id))
         with trio.move_on_after(_READY_SECONDS):
             while machine not in steward.list_ready():
                 await trio.sleep(_POLL_SECONDS)
         if machine in steward.list_ready():
             return await steward.hand_over(machine)
-        node.services[Gate].decide(machine, is_admitted=False)  # or it might get a second seat
+        node.services[SeatGate].decide(machine, is_admitted=False)  # or it might get a second seat
     raise _make_refusal(
         f"{compute_peer_id(machine)} was not ready for the seat within {_READY_SECONDS:.0f} s",
         "run this again once it has caught up: see `econode status` there. To give up, its owner"

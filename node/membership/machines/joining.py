@@ -13,7 +13,7 @@ from protocols.membership.machines.messages import (
     MachineTicket,
     Reason,
 )
-from protocols.membership.machines.roster import Roster
+from protocols.membership.machines.roster import MachineRoster
 
 logger = logging.getLogger("econode.machines")
 
@@ -53,7 +53,7 @@ class Joining:
             return
         stored = self._book.stored
         known = stored.records if stored.group == ticket.group else ()
-        roster = Roster(ticket.group, [*known, *message.records])
+        roster = MachineRoster(ticket.group, [*known, *message.records])
         if self._node.key.public in roster.machines:
             self._book.adopt(roster)
             self._discard_ticket(refusal="")

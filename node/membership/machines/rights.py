@@ -7,18 +7,18 @@ from msgspec.structs import replace
 from identity.keys import compute_peer_id
 from node.home.config_edits import set_keys
 from node.home.config_file import load_config
-from node.home.config_sharing import GRANT_KEYS, Sharing
-from protocols.membership.machines.roster import Roster
+from node.home.config_sharing import GRANT_KEYS, SharingConfig
+from protocols.membership.machines.roster import MachineRoster
 
 
-def list_other_machines(roster: Roster | None, me: bytes) -> frozenset[bytes]:
+def list_other_machines(roster: MachineRoster | None, me: bytes) -> frozenset[bytes]:
     """The owner's other machines; none if this machine does not belong."""
     if roster is None or me not in roster.machines:
         return frozenset()
     return frozenset(roster.machines) - {me}
 
 
-def apply_roster(sharing: Sharing, roster: Roster | None, me: bytes) -> Sharing:
+def apply_roster(sharing: SharingConfig, roster: MachineRoster | None, me: bytes) -> SharingConfig:
     """Add trust and free work for the owner's machines. Removed machines lose all rights, also
     those that config.toml gives them."""
     if roster is None:
@@ -30,7 +30,7 @@ def apply_roster(sharing: Sharing, roster: Roster | None, me: bytes) -> Sharing:
     return replace(sharing, **lists)
 
 
-def delete_removed(config_path: Path, roster: Roster) -> None:
+def delete_removed(config_path: Path, roster: MachineRoster) -> None:
     """Delete removed machines' rights from config.toml, which may outlast the roster. Raises
     Problem."""
     sharing = load_config(config_path, environment={}).sharing
@@ -44,7 +44,7 @@ def delete_removed(config_path: Path, roster: Roster) -> None:
         set_keys(config_path, changes)
 
 
-def _drop_removed(sharing: Sharing, roster: Roster) -> dict[str, tuple[str, ...]]:
+def _drop_removed(sharing: SharingConfig, roster: MachineRoster) -> dict[str, tuple[str, ...]]:
     """The lists of `[sharing]` by key, without the entries (`PEERID[:...]`) of removed machines."""
     removed = set(map(compute_peer_id, roster.removed))
     return {

@@ -7,7 +7,7 @@ from math import inf
 
 import trio
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from crdt.items import Data
 from econode.schemas.peers import Names
 from identity.keys import compute_peer_id
@@ -17,7 +17,7 @@ from node.membership.names.schemas import NameOrder
 from node.place import NodeContext
 from node.problem import Problem
 
-_NAME = Place("econode", "name")
+_NAME = DataAddress("econode", "name")
 """The namespace and the key under which a node publishes its name, as UTF-8."""
 _POLL_SECONDS = 2.0
 _REPUBLISH_SECONDS = 60.0

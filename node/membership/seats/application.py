@@ -18,7 +18,7 @@ from identity.keys import compute_peer_id
 from node.grants.purse import ASKER
 from node.logger.lines import about
 from node.membership.seats.book import SeatBook
-from node.membership.seats.file import Request
+from node.membership.seats.file import StoredSeatRequest
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.operations import Executed
@@ -43,7 +43,7 @@ _PERMANENT_REFUSALS = ("banned", "committee-full", "too-many-applicants")
 """Refusals after which a volunteer gives up: each further attempt would cost a fee."""
 
 
-class Application:
+class SeatApplication:
     """This node's application for a seat. The request is stored, so it survives a restart."""
 
     def __init__(self, node: NodeContext) -> None:
@@ -102,7 +102,7 @@ class Application:
         if decision != "waiting":
             self._book.change(request=None)
         elif ASKER.get() is None:  # a stored request would evade an API token's limit
-            self._book.change(request=Request(bond))
+            self._book.change(request=StoredSeatRequest(bond))
         if decision == "admitted":
             return await _submit_join(place, bond)
         raise _explain_refusal(gatekeeper) if decision == "refused" else self._explain_wait()
@@ -168,7 +168,7 @@ class Application:
         self._failure = ""
         self._book.change(request=None)
 
-    async def _retry_request(self, request: Request) -> None:
+    async def _retry_request(self, request: StoredSeatRequest) -> None:
         place = self._node.main
         gatekeeper = self._book.find_gatekeeper()
         if place.committee.is_member(self._node.key.public):

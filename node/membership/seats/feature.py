@@ -1,10 +1,10 @@
 """Declares the feature `seats` to the node."""
 
 from node.feature import Feature
-from node.membership.seats.application import Application
+from node.membership.seats.application import SeatApplication
 from node.membership.seats.book import SeatBook
 from node.membership.seats.file import FILE, FILE_BYTES_MAX
-from node.membership.seats.gate import Gate
+from node.membership.seats.gate import SeatGate
 from node.membership.seats.handlers import SeatHandlers
 from node.membership.seats.readiness import Readiness
 from node.membership.seats.removals import Removals
@@ -14,9 +14,9 @@ from protocols.membership.seats import AskSeat, ShowReadiness, TellSeat
 
 FEATURE = Feature(
     handlers=SeatHandlers,
-    per_node=(SeatBook, Gate, Application, Readiness, Steward),
+    per_node=(SeatBook, SeatGate, SeatApplication, Readiness, Steward),
     per_committee=(Veto, Removals),
-    messages={AskSeat: Gate, TellSeat: Application, ShowReadiness: Steward},
+    messages={AskSeat: SeatGate, TellSeat: SeatApplication, ShowReadiness: Steward},
     files={FILE: FILE_BYTES_MAX},
     on_cut={FILE: "holds choices of the owner, and times of absence"},
 )

@@ -16,7 +16,7 @@ FILE_BYTES_MAX = 1 << 20
 KeyHex = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 
-class Request(msgspec.Struct, frozen=True):
+class StoredSeatRequest(msgspec.Struct, frozen=True):
     """This node's request for a seat. Without a `bond` it bonds the least that a member needs."""
 
     bond: U63 | None
@@ -34,14 +34,14 @@ class Seats(msgspec.Struct, frozen=True, kw_only=True):
     """The decision on each applicant, the oldest first."""
     invitations: tuple[KeyHex, ...] = ()
     """The accounts of the invitations that carry a seat: whoever first claims one is admitted."""
-    request: Request | None = None
+    request: StoredSeatRequest | None = None
     withdraws_offer: bool = False
     """Whether the owner has stopped volunteering, and the node has yet to withdraw any application
     that the committee still holds.
     """
     silent_since: dict[KeyHex, U63] = {}
     """By absent member: the time since which this node has not been connected to it. See
-    `Attendance.silent_since`.
+    `UptimeRecord.silent_since`.
     """
     has_asked_owner: bool = False
     """Whether the owner has said if this machine may help to keep the ledger."""

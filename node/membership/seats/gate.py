@@ -21,7 +21,7 @@ from node.schemas.members import Applicant
 from protocols.ledger.operations.operation import JoinCommittee
 from protocols.membership.seats import FEATURE, AskSeat, Decision, TellSeat
 from protocols.messages import Submit
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.step import Send
 
 logger = logging.getLogger("econode.seats")
@@ -36,7 +36,7 @@ POLL_SECONDS = 2.0
 _FACTS_READ_MAX = 64
 
 
-class Gate:
+class SeatGate:
     """Admits and refuses applicants. On a member that is not the gatekeeper, it accepts a join
     operation only if the gatekeeper has forwarded it.
     """
@@ -159,7 +159,7 @@ class Gate:
     def _is_gatekeeper(self) -> bool:
         return self._book.find_gatekeeper() == self._node.key.public
 
-    def _accepts_operation(self, request: Request, peer: bytes) -> bool:
+    def _accepts_operation(self, request: VerifiedOperation, peer: bytes) -> bool:
         """Whether to accept an operation from `peer` for ordering; only join operations are
         filtered. See `protocols.pbft.core.Screen`."""
         if type(request.operation.body) is not JoinCommittee or self._needs_consent():

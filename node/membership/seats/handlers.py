@@ -7,7 +7,7 @@ from node.api.bodies import answer, parse
 from node.api.checks import check_peer
 from node.api.handlers.base import Handlers, handles
 from node.membership.seats import routes
-from node.membership.seats.gate import Gate
+from node.membership.seats.gate import SeatGate
 from node.membership.seats.schemas import Admission
 
 
@@ -23,5 +23,5 @@ class SeatHandlers(Handlers):
         """
         admission = parse(await request.body(), Admission)
         check_peer("applicant", admission.applicant)
-        self._node.services[Gate].decide(parse_peer_id(admission.applicant), admission.admitted)
+        self._node.services[SeatGate].decide(parse_peer_id(admission.applicant), admission.admitted)
         return answer(admission)

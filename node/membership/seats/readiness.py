@@ -14,9 +14,9 @@ from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.ledger.members.seats import list_candidates
-from protocols.membership.attendance import SHORT_ABSENCE_MS
 from protocols.membership.seating import TARGET_SIZES
 from protocols.membership.seats import LINKED_MAX, READINESS_FEATURE, ShowReadiness
+from protocols.membership.uptime import SHORT_ABSENCE_MS
 
 REPORT_SECONDS = 2.0
 _ASK_SECONDS_MAX = 2.0

@@ -5,7 +5,7 @@ from crdt.facts import MemberVoted
 from node.machine.beat import await_beat
 from node.membership.seats.book import SeatBook
 from node.place import Place
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 POLL_SECONDS = 1.0
 
@@ -28,7 +28,7 @@ class Removals:
                 book.record(member, "refused" if is_removed else None)
                 del self._voted[member]
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if not self._place.chain.state.books.has_seats_by_consent:
             return
         for fact in executed.facts:

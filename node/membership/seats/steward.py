@@ -3,7 +3,7 @@ watches applicants and members, and votes as `protocols/membership/seating.py` d
 
 A seat is a membership of the committee. Members first consent to an applicant, which makes it a
 candidate, and then vote to seat candidates. Applicants send reports of their readiness, and
-`Attendance` records who has been connected.
+`UptimeRecord` records who has been connected.
 """
 
 import logging
@@ -18,16 +18,16 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.membership.seats.book import SeatBook
 from node.membership.seats.readiness import REPORT_SECONDS, SuspendDetector
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import NodeContext
 from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
 from node.services.orders import order, tell_fact
 from node.services.trading import find_refusal
 from protocols.ledger.operations.seats import ConsentSeat, VoteSeats
-from protocols.membership.attendance import Attendance
 from protocols.membership.seating import Observer, VotePacer, choose_operation, list_ready
 from protocols.membership.seats import READINESS_FEATURE, ShowReadiness
+from protocols.membership.uptime import UptimeRecord
 
 logger = logging.getLogger("econode.seats")
 
@@ -41,16 +41,16 @@ class Steward:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._book = node.services[SeatBook]
-        self._attendance = Attendance({})
+        self._attendance = UptimeRecord({})
         self._reports: dict[bytes, tuple[float, ShowReadiness]] = {}
         """The last report of each applicant, with the time of its arrival."""
-        self._last_vote: Ordered | None = None
+        self._last_vote: SubmittedOperation | None = None
         self._pacer = VotePacer()
         self._vote_suspensions = 0
 
     async def load(self) -> None:
         stored = self._book.seats.silent_since
-        self._attendance = Attendance({bytes.fromhex(key): ms for key, ms in stored.items()})
+        self._attendance = UptimeRecord({bytes.fromhex(key): ms for key, ms in stored.items()})
         self._node.transport.features.announce(READINESS_FEATURE)
 
     async def run(self) -> None:
@@ -62,7 +62,7 @@ class Steward:
             if self._book.may_consent():
                 self._record_attendance_and_vote()
             else:
-                self._attendance = Attendance({})
+                self._attendance = UptimeRecord({})
             silent = self._attendance.silent_since
             self._book.change(silent_since={key.hex(): ms for key, ms in silent.items()})
 

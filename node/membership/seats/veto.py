@@ -10,11 +10,11 @@ from crdt.facts.members import SuccessionCancelled
 from identity.keys import compute_peer_id
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import Place
 from node.services.trading import find_refusal
 from protocols.ledger.operations.members import VetoSuccession
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 logger = logging.getLogger("econode.seats")
 
@@ -27,7 +27,7 @@ class Veto:
     def __init__(self, place: Place) -> None:
         self._place = place
         self._me = place.node.key.public
-        self._submitted_veto: Ordered | None = None
+        self._submitted_veto: SubmittedOperation | None = None
         self._notice = ""
         """A message about the latest cancelled key replacement that concerns this node; empty if
         there has been none since the node started.
@@ -61,7 +61,7 @@ class Veto:
     def list_warnings(self) -> list[str]:
         return [self._notice] if self._notice else []
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.facts:
             if type(fact) is SuccessionCancelled and (
                 self._me in (fact.account, fact.successor)

@@ -10,7 +10,7 @@ applicants besides the ledger.
 from identity.keys import compute_peer_id
 from node.membership.seats.book import SeatBook
 from node.membership.seats.bottlenecks import observe_paths
-from node.membership.seats.gate import Gate
+from node.membership.seats.gate import SeatGate
 from node.membership.seats.steward import Steward
 from node.place import Place
 from node.schemas import members as member_schemas
@@ -18,9 +18,9 @@ from node.schemas.status import Reliance
 from protocols.ledger.books import Books
 from protocols.ledger.members.seats import is_eligible, list_candidates
 from protocols.ledger.seat_model import Applicant
-from protocols.membership.attendance import STEADY_MS
 from protocols.membership.seating import TARGET_SIZES, Observer, list_ready
 from protocols.membership.seats import Decision
+from protocols.membership.uptime import STEADY_MS
 from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN
 
 
@@ -31,7 +31,7 @@ def list_applicants(place: Place) -> tuple[member_schemas.Applicant, ...]:
     books = place.chain.state.books
     if not books.has_seats_by_consent:
         if place is place.node.main:
-            return place.services[Gate].list_applicants()
+            return place.services[SeatGate].list_applicants()
         return ()
     is_member = place.services[SeatBook].may_consent()
     observer = place.services[Steward].observe() if is_member else None

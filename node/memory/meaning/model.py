@@ -19,7 +19,7 @@ _POOLING = "1_Pooling/config.json"
 _CARD = "card.json"
 
 
-class Card(msgspec.Struct, frozen=True):
+class EmbeddingCard(msgspec.Struct, frozen=True):
     """Describes the installed embedding model: its name, and how to apply it.
 
     `digest` identifies the model's files and usage. When it changes, all notes are embedded again.
@@ -33,15 +33,15 @@ class Card(msgspec.Struct, frozen=True):
     """Whether a text's vector is that of its first token (CLS pooling), not the mean of all."""
 
 
-def read_card(home: Path) -> Card | None:
+def read_card(home: Path) -> EmbeddingCard | None:
     """The card of the home's model, if it has one. Raises OSError or msgspec.DecodeError."""
     try:
-        return msgspec.json.decode((home / FOLDER / _CARD).read_bytes(), type=Card)
+        return msgspec.json.decode((home / FOLDER / _CARD).read_bytes(), type=EmbeddingCard)
     except FileNotFoundError:
         return None
 
 
-def install(home: Path, source: str) -> Card:
+def install(home: Path, source: str) -> EmbeddingCard:
     """Install the model `source`: copy it from that folder, or download it from the Hugging Face
     hub. It is tested first, and the earlier model stays installed if that fails. Raises Problem.
     """
@@ -84,7 +84,7 @@ def _download(name: str, folder: Path) -> Path:
     return folder
 
 
-def _make_card(source: str, folder: Path) -> Card:
+def _make_card(source: str, folder: Path) -> EmbeddingCard:
     name = source
     if Path(source).is_dir():
         path = Path(source).resolve()
@@ -100,10 +100,10 @@ def _make_card(source: str, folder: Path) -> Card:
     for file_name in _FILES:
         with (folder / file_name).open("rb") as file:
             digest.update(hashlib.file_digest(file, "sha256").digest())
-    return Card(name, digest.hexdigest(), *prefixes, pools_first)
+    return EmbeddingCard(name, digest.hexdigest(), *prefixes, pools_first)
 
 
-def _smoke_test(folder: Path, card: Card) -> None:
+def _smoke_test(folder: Path, card: EmbeddingCard) -> None:
     from node.memory.meaning.encoder import Encoder
 
     Encoder(folder, card.pools_first).encode(["a trial"])

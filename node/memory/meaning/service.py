@@ -21,8 +21,8 @@ from node.memory.finder import Filter
 from node.memory.index import CANDIDATES_MAX
 from node.memory.meaning import model, vectors
 from node.memory.meaning.schemas import MeaningState
-from node.memory.service import Memory
-from node.memory.tables import HeldSpace
+from node.memory.service import MemoryService
+from node.memory.tables import LocalSpace
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import Sample
@@ -53,7 +53,7 @@ class _Embedder:
     calls fail too.
     """
 
-    def __init__(self, process: WorkerProcess, card: model.Card) -> None:
+    def __init__(self, process: WorkerProcess, card: model.EmbeddingCard) -> None:
         self._process = process
         self.card = card
         self._lock = trio.Lock()
@@ -102,8 +102,8 @@ class Meaning:
 
     def __init__(self, node: NodeContext) -> None:
         self._home = node.home.path
-        self._store = node.services[Memory].store
-        self._card: model.Card | None = None
+        self._store = node.services[MemoryService].store
+        self._card: model.EmbeddingCard | None = None
         self._embedder: _Embedder | None = None
         """The worker, once it holds all stored vectors; otherwise None."""
         self._scope = trio.CancelScope()
@@ -156,7 +156,7 @@ class Meaning:
         return MeaningState(card.name, embedded, waiting, self._failure)
 
     async def find(
-        self, space: HeldSpace, question: str, note_filter: Filter
+        self, space: LocalSpace, question: str, note_filter: Filter
     ) -> list[tuple[int, float]]:
         """Find the notes of a space (a shared memory) that are closest in meaning to the question.
 
@@ -176,7 +176,7 @@ class Meaning:
             return []
         return await self._store.run(vectors.find_rows, nearest)
 
-    async def _run_worker(self, card: model.Card) -> None:
+    async def _run_worker(self, card: model.EmbeddingCard) -> None:
         check_extra("tokenizers", "meaning")
         await self._store.run(vectors.adopt_model, card.digest)
         process = await WorkerProcess.start(

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from node.memory.finder import Filter, render_filter
 from node.memory.fold import NOTES, load_body
-from node.memory.tables import IN_LIST, HeldSpace, Tables
+from node.memory.tables import IN_LIST, LocalSpace, NoteTables
 from protocols.memory.notes import Note
 
 _BATCH_NOTES = 32
@@ -22,7 +22,7 @@ _PAGE_VECTORS = 10_000
 _WITH_AUTHORS = "search_vectors v CROSS JOIN search_rows r ON r.row = v.row"
 
 
-def adopt_model(tables: Tables, digest: str) -> None:
+def adopt_model(tables: NoteTables, digest: str) -> None:
     """Record that the model `digest` is in use. If another model made the stored vectors, clear
     them, so that the notes are embedded again.
     """
@@ -33,7 +33,7 @@ def adopt_model(tables: Tables, digest: str) -> None:
             tables.put_setting("model", fingerprint)
 
 
-def list_waiting(tables: Tables) -> list[tuple[int, int, str]]:
+def list_waiting(tables: NoteTables) -> list[tuple[int, int, str]]:
     """The next notes to embed, as (vector's id, author's number, text)."""
     batch: list[tuple[int, int, str]] = []
     for id_, author, row in tables.all(
@@ -49,7 +49,7 @@ def list_waiting(tables: Tables) -> list[tuple[int, int, str]]:
     return batch
 
 
-def save(tables: Tables, rows: Sequence[tuple[int, int, bytes]]) -> None:
+def save(tables: NoteTables, rows: Sequence[tuple[int, int, bytes]]) -> None:
     with tables.change():
         tables.db.executemany(
             "UPDATE search_vectors SET vector = ? WHERE id = ?",
@@ -57,7 +57,7 @@ def save(tables: Tables, rows: Sequence[tuple[int, int, bytes]]) -> None:
         )
 
 
-def read_page(tables: Tables, after: int) -> list[tuple[int, int, bytes]]:
+def read_page(tables: NoteTables, after: int) -> list[tuple[int, int, bytes]]:
     """Read the next page of stored vectors with ids above `after`, as (id, author's number,
     vector).
     """
@@ -65,21 +65,23 @@ def read_page(tables: Tables, after: int) -> list[tuple[int, int, bytes]]:
     return tables.all(f"{select} ORDER BY id LIMIT ?", after, _PAGE_VECTORS)
 
 
-def count_embedded_and_waiting(tables: Tables) -> tuple[int, int]:
+def count_embedded_and_waiting(tables: NoteTables) -> tuple[int, int]:
     """Count the notes with a vector, and those without."""
     waiting = tables.one("SELECT count(*) FROM search_vectors WHERE vector IS NULL")
     return tables.one("SELECT count(*) FROM search_vectors") - waiting, waiting
 
 
-def list_ids(tables: Tables) -> list[int]:
+def list_ids(tables: NoteTables) -> list[int]:
     return tables.column("SELECT id FROM search_vectors WHERE vector IS NOT NULL")
 
 
-def list_authors(tables: Tables, space: HeldSpace) -> list[int]:
+def list_authors(tables: NoteTables, space: LocalSpace) -> list[int]:
     return tables.column("SELECT id FROM search_authors WHERE space = ?", space.id)
 
 
-def list_matching_ids(tables: Tables, space: HeldSpace, note_filter: Filter) -> list[int] | None:
+def list_matching_ids(
+    tables: NoteTables, space: LocalSpace, note_filter: Filter
+) -> list[int] | None:
     """List the ids of the vectors whose notes match the tags and key prefix in `note_filter`; None
     if it has neither.
 
@@ -97,7 +99,7 @@ def list_matching_ids(tables: Tables, space: HeldSpace, note_filter: Filter) -> 
     )
 
 
-def find_rows(tables: Tables, nearest: Sequence[tuple[int, float]]) -> list[tuple[int, float]]:
+def find_rows(tables: NoteTables, nearest: Sequence[tuple[int, float]]) -> list[tuple[int, float]]:
     """Convert (vector id, similarity) pairs into (note's row number, similarity) pairs. Notes that
     have been deleted meanwhile are left out.
     """

@@ -9,7 +9,7 @@ import msgspec
 import trio
 
 from identity.errors import InvalidBytes
-from node.calls.orders import Receipt
+from node.calls.orders import CallReceipt
 from node.models.judging.faults import read_answer
 from node.models.judging.logprobs import (
     PROMPT_FIELDS,
@@ -19,7 +19,7 @@ from node.models.judging.logprobs import (
     read_first_spread,
 )
 from node.models.judging.token_odds import (
-    Spot,
+    AnswerPosition,
     Spread,
     compute_excess,
     compute_least_excess,
@@ -30,7 +30,7 @@ from node.problem import Problem
 from protocols.bounded import put_newest
 from protocols.calls.metering import TokenMeter, join_request
 
-AskCopy = Callable[[bytes, TokenMeter], Awaitable[Receipt]]
+AskCopy = Callable[[bytes, TokenMeter], Awaitable[CallReceipt]]
 """Has one server answer a request. Raises Problem."""
 
 REPEATED_TOKENS = 24
@@ -56,7 +56,7 @@ _TRIALS_KEPT = 1_024
 
 
 @dataclass(frozen=True)
-class Checker:
+class CheckingCopy:
     """Another copy. The word of one that `is_reliable` counts alone."""
 
     seller: bytes
@@ -67,7 +67,7 @@ class Checker:
 
 
 @dataclass(frozen=True)
-class Finding:
+class ModelFinding:
     """A positive `excess` that `is_settled` is a reliable copy's, or that of two which agree."""
 
     excess: float
@@ -81,12 +81,12 @@ once it has shown that it can."""
 
 
 @dataclass(frozen=True)
-class Answer:
+class SellerAnswer:
     """A seller's answer to a `request`, for which it has counted `inputs` tokens."""
 
     seller: bytes
     request: Json
-    spots: Sequence[Spot]
+    spots: Sequence[AnswerPosition]
     inputs: int
     has_logprobs: bool
 
@@ -95,10 +95,10 @@ class _Incomparable(Exception):
     """An honest server's way of sampling or of writing the prompt could explain a difference."""
 
 
-class Check:
+class ModelCheck:
     """`spent` is the price of the calls so far, in millionths of a credit."""
 
-    def __init__(self, answer: Answer, ask: AskCopy, trials: Trials) -> None:
+    def __init__(self, answer: SellerAnswer, ask: AskCopy, trials: Trials) -> None:
         self._answer = answer
         self._request = {x: answer.request[x] for x in PROMPT_FIELDS if x in answer.request}
         self._prompt = str(self._request["messages"])
@@ -110,7 +110,7 @@ class Check:
         self.has_evaded = False
         """Whether the seller has given no usable answer when it was asked again."""
 
-    async def run(self, checkers: Sequence[Checker], may_repeat: bool) -> Finding | None:
+    async def run(self, checkers: Sequence[CheckingCopy], may_repeat: bool) -> ModelFinding | None:
         """Ask at most two of the `checkers`, the first ones first. None if that tells nothing.
 
         If the answer cannot be compared and the check `may_repeat` it, the seller is asked again.
@@ -124,7 +124,7 @@ class Check:
                 finding = await self._compare(self._request, self._answer.spots, checkers, True)
         return finding
 
-    async def _repeat(self, checkers: Sequence[Checker]) -> Finding | None:
+    async def _repeat(self, checkers: Sequence[CheckingCopy]) -> ModelFinding | None:
         """At temperature 0 and without penalties, all servers report the model's own odds."""
         for checker in checkers:
             if await self._can_continue(checker):
@@ -141,11 +141,15 @@ class Check:
         return await self._compare(request, spots, checkers, False) if spots else None
 
     async def _compare(
-        self, request: Json, spots: Sequence[Spot], checkers: Sequence[Checker], is_clients: bool
-    ) -> Finding | None:
+        self,
+        request: Json,
+        spots: Sequence[AnswerPosition],
+        checkers: Sequence[CheckingCopy],
+        is_clients: bool,
+    ) -> ModelFinding | None:
         """A request that `is_clients` has left the sampling to the seller. Raises _Incomparable."""
         spots = sorted(spots, key=lambda spot: len(spot.before))  # for the servers' caches
-        first: tuple[Checker, list[Spread], float] | None = None
+        first: tuple[CheckingCopy, list[Spread], float] | None = None
         asked = 0
         for checker in checkers:
             if (first and first[0].owner == checker.owner) or not await self._can_continue(checker):
@@ -159,15 +163,15 @@ class Check:
             if excess > 0 and is_clients:
                 excess = await self._find_unexplained(spots, spreads, checker)
             if excess <= 0 or checker.is_reliable:
-                return Finding(excess, True, [checker.seller])
+                return ModelFinding(excess, True, [checker.seller])
             if first is not None:
                 both = [first[0].seller, checker.seller]
-                return Finding(min(excess, first[2]), do_agree(first[1], spreads), both)
+                return ModelFinding(min(excess, first[2]), do_agree(first[1], spreads), both)
             first = checker, spreads, excess
-        return first and Finding(first[2], False, [first[0].seller])
+        return first and ModelFinding(first[2], False, [first[0].seller])
 
     async def _find_unexplained(
-        self, spots: Sequence[Spot], spreads: Sequence[Spread], checker: Checker
+        self, spots: Sequence[AnswerPosition], spreads: Sequence[Spread], checker: CheckingCopy
     ) -> float:
         """The excess that no honest server's ways explain. Raises _Incomparable if none is left."""
         stated = self._answer.request.get("temperature")
@@ -179,7 +183,7 @@ class Check:
             raise _Incomparable
         return excess
 
-    async def _has_other_prompt(self, checker: Checker) -> bool:
+    async def _has_other_prompt(self, checker: CheckingCopy) -> bool:
         """Some templates add a system message to a chat without one, and some servers do not."""
         if any(x.get("role") in ("system", "developer") for x in self._request["messages"]):
             return False
@@ -187,7 +191,7 @@ class Check:
             await self._call(checker.seller, self._request, 1)
         return self._inputs.get(checker.seller) != self._answer.inputs
 
-    async def _can_continue(self, checker: Checker) -> bool:
+    async def _can_continue(self, checker: CheckingCopy) -> bool:
         """Some servers begin a new answer instead. Two of those would agree against anybody.
 
         So a copy must first continue a text of its own, with the probabilities that it had named.
@@ -213,7 +217,9 @@ class Check:
         until = -math.inf if is_able else trio.current_time() + _RETRY_SECONDS
         put_newest(self._trials, (self._request["model"], seller), until, _TRIALS_KEPT)
 
-    async def _probe(self, seller: bytes, request: Json, spots: Sequence[Spot]) -> list[Spread]:
+    async def _probe(
+        self, seller: bytes, request: Json, spots: Sequence[AnswerPosition]
+    ) -> list[Spread]:
         """A copy's spread at each spot; nothing if it fails at one."""
         spreads = []
         for spot in spots:

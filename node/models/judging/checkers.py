@@ -5,9 +5,9 @@ from collections.abc import Collection, Mapping
 from statistics import median_high
 
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
-from node.models.fit import Source
-from node.models.judging.check import REPEATED_TOKENS, Checker
+from node.agents.capabilities import SoldCapabilities
+from node.models.fit import ModelCopy
+from node.models.judging.check import REPEATED_TOKENS, CheckingCopy
 from node.models.judging.record_book import ModelRecords
 from node.models.shelf import Shelf
 from node.place import NodeContext
@@ -29,7 +29,7 @@ class Checkers:
         node = self._node
         if seller == node.key.public or seller in node.own_machines:
             return True
-        trusted = node.services[Offers].sharing.trusted
+        trusted = node.services[SoldCapabilities].sharing.trusted
         return bool(trusted) and compute_peer_id(seller) in trusted
 
     def _find_owner(self, seller: bytes) -> bytes:
@@ -43,7 +43,7 @@ class Checkers:
 
     def list_for(
         self, model: str, seller: bytes, eligible: Collection[bytes], tokens: int
-    ) -> list[Checker]:
+    ) -> list[CheckingCopy]:
         """Those of the servers `eligible` for a request of so many `tokens`, the best first."""
         prices = {
             each.seller: tokens * each.model.per_input + each.model.per_output
@@ -51,9 +51,9 @@ class Checkers:
             if each.seller in eligible
         }
         me, owner = self._node.key.public, self._find_owner(seller)
-        found = [Checker(me, me, True, 0)] if me in eligible else []
+        found = [CheckingCopy(me, me, True, 0)] if me in eligible else []
         for other, price in prices.items():
-            checker = Checker(other, self._find_owner(other), self.is_reliable(other), price)
+            checker = CheckingCopy(other, self._find_owner(other), self.is_reliable(other), price)
             record = self._records.find(model, other)
             usual = median_high([prices[x] for x in prices if x != other] or [0])
             is_other = other != seller and (checker.is_reliable or checker.owner != owner)
@@ -66,7 +66,7 @@ class Checkers:
         return sorted(found, key=lambda x: (x.seller != me, not x.is_reliable))
 
 
-def have_same_weights(sources: Mapping[bytes, Source], sellers: Collection[bytes]) -> bool:
+def have_same_weights(sources: Mapping[bytes, ModelCopy], sellers: Collection[bytes]) -> bool:
     """Whether all these copies state the same weights. What is not stated never matches."""
     traits = [sources[seller].traits for seller in sellers]
     digests = {each.digest if each else "" for each in traits}

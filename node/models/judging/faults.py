@@ -23,7 +23,7 @@ _COUNT = re.compile(r"(?<!\d)\d{1,3}(?!\d)")
 
 
 @dataclass
-class Said:
+class WholeAnswer:
     """A whole answer. `calls` has the name and the arguments of each call of a tool."""
 
     text: str = ""
@@ -33,25 +33,25 @@ class Said:
     """Whether a limit on its length has ended it."""
 
 
-def read_answer(lines: Sequence[bytes], path: str = "chat/completions") -> Said:
+def read_answer(lines: Sequence[bytes], path: str = "chat/completions") -> WholeAnswer:
     """Join a seller's lines, as the client of that route reads them. Unreadable ones are empty."""
     with suppress(InvalidBytes, Problem):
         is_message = path == "messages" and lines and is_anthropic_line(lines[0])
         return _read_message(lines) if is_message else _read_chat(lines)
-    return Said()
+    return WholeAnswer()
 
 
-def _read_chat(lines: Sequence[bytes]) -> Said:
+def _read_chat(lines: Sequence[bytes]) -> WholeAnswer:
     parts = Parts()
     parts.add_lines(list(lines))
     texts = [part.text for part in parts.all if part.kind == "text"]
     texts = texts or [choice.text or "" for line in lines for choice in read_choices(line)]
     reasoning = "".join(part.text for part in parts.all if part.kind == "reasoning")
     calls = [(part.name, part.text) for part in parts.all if part.kind == "call"]
-    return Said("".join(texts), reasoning, calls, parts.finish_reason == "length")
+    return WholeAnswer("".join(texts), reasoning, calls, parts.finish_reason == "length")
 
 
-def _read_message(lines: Sequence[bytes]) -> Said:
+def _read_message(lines: Sequence[bytes]) -> WholeAnswer:
     texts, thoughts = list[str](), list[str]()
     names, arguments = dict[int, str](), defaultdict[int, list[str]](list)
     is_cut = False
@@ -66,10 +66,10 @@ def _read_message(lines: Sequence[bytes]) -> Said:
             whole = bytes(block.input).decode(errors="replace") if line.type == "message" else ""
             arguments[index].append(block.partial_json or whole)
     calls = [(name, "".join(arguments[index])) for index, name in names.items()]
-    return Said("".join(texts), "".join(thoughts), calls, is_cut)
+    return WholeAnswer("".join(texts), "".join(thoughts), calls, is_cut)
 
 
-def find_fault(request: Json, said: Said) -> str:
+def find_fault(request: Json, said: WholeAnswer) -> str:
     """What is broken in the answer to a chat or a completion; empty if nothing is."""
     if not (said.text.strip() or said.calls or (said.is_cut and (said.reasoning or said.text))):
         # The older form of a tool's call is not read.
@@ -81,12 +81,12 @@ def find_fault(request: Json, said: Said) -> str:
     return _find_bad_call(request, said) or ("" if said.calls else _find_bad_json(request, said))
 
 
-def is_endless(said: Said, repeats_min: int = _REPEATS_MIN) -> bool:
+def is_endless(said: WholeAnswer, repeats_min: int = _REPEATS_MIN) -> bool:
     texts = said.text, said.reasoning, *(text for _, text in said.calls)
     return any(_repeats(text, max(repeats_min, _REPEATS_MIN)) for text in texts)
 
 
-def outlasts_prompt(request: Json, said: Said) -> bool:
+def outlasts_prompt(request: Json, said: WholeAnswer) -> bool:
     """Whether an answer repeats itself more often than its prompt has words, or asks for.
 
     A list of equal labels does not. A seller that merely claims to have ended by itself does.
@@ -103,7 +103,7 @@ def _repeats(text: str, repeats_min: int) -> bool:
     return False
 
 
-def _find_bad_call(request: Json, said: Said) -> str:
+def _find_bad_call(request: Json, said: WholeAnswer) -> str:
     tools = request.get("tools")
     functions = [_get(tool, "function") for tool in tools] if isinstance(tools, list) else []
     schemas = {str(_get(each, "name")): _get(each, "parameters") for each in functions}
@@ -118,7 +118,7 @@ def _find_bad_call(request: Json, said: Said) -> str:
     return ""
 
 
-def _find_bad_json(request: Json, said: Said) -> str:
+def _find_bad_json(request: Json, said: WholeAnswer) -> str:
     form = request.get("response_format")
     if _get(form, "type") not in ("json_object", "json_schema"):
         return ""

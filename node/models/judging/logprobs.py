@@ -9,8 +9,8 @@ from typing import Annotated
 
 import msgspec
 
-from node.models.judging.faults import Said
-from node.models.judging.token_odds import CLAIMED_TOKENS, Spot, Spread
+from node.models.judging.faults import WholeAnswer
+from node.models.judging.token_odds import CLAIMED_TOKENS, AnswerPosition, Spread
 from node.models.nesting import Json
 from node.models.thoughts import drop_thoughts
 from protocols.calls.metering import TokenMeter, join_request
@@ -156,7 +156,9 @@ def read_claims(lines: Sequence[bytes], text: str) -> dict[int, Spread]:
     return claims if len(claims) >= _COVERED_SHARE * len(starts) else {}
 
 
-def choose_spots(lines: Sequence[bytes], said: Said, is_greedy: bool) -> list[Spot]:
+def choose_spots(
+    lines: Sequence[bytes], said: WholeAnswer, is_greedy: bool
+) -> list[AnswerPosition]:
     """Without the seller's probabilities, only a greedy answer tells anything.
 
     Templates treat a begun answer's thoughts differently, so one with thoughts has no spots.
@@ -169,5 +171,5 @@ def choose_spots(lines: Sequence[bytes], said: Said, is_greedy: bool) -> list[Sp
     return [make_spot(said.text, place, claims.get(place)) for place in chosen]
 
 
-def make_spot(text: str, place: int, claim: Spread | None) -> Spot:
-    return Spot(text[:place], text[place:], claim)
+def make_spot(text: str, place: int, claim: Spread | None) -> AnswerPosition:
+    return AnswerPosition(text[:place], text[place:], claim)

@@ -37,12 +37,12 @@ _DOUBLINGS_MAX = 4
 _Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
-class Fault(StrEnum):
+class AnswerFault(StrEnum):
     BROKEN = "broken"
     OTHER_MODEL = "other-model"
 
 
-_FIRST_WAITS = {Fault.BROKEN: 32, Fault.OTHER_MODEL: 64}
+_FIRST_WAITS = {AnswerFault.BROKEN: 32, AnswerFault.OTHER_MODEL: 64}
 """The requests for the model that pass before a faulty seller gets one."""
 
 
@@ -67,7 +67,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
     """Like `evidence`, from disagreements that no third copy has settled."""
     eager: _Count = _EAGER_CHECKS
     """The checks that may still be made beyond the usual share of the spending."""
-    fault: Fault | None = None
+    fault: AnswerFault | None = None
     setbacks: _Count = 0
     wait: _Count = 0
     """The requests that pass before a faulty seller's next chance."""
@@ -81,12 +81,12 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         """Whether each answer is checked. A seller that `is_suspect` has done other work wrong."""
         is_new = self.passed < _PASSES_OF_NEW or is_suspect
         is_doubtful = is_new or self.evidence > _EVIDENCE_TO_SUSPECT
-        return self.fault is Fault.OTHER_MODEL or (is_doubtful and self.eager > 0)
+        return self.fault is AnswerFault.OTHER_MODEL or (is_doubtful and self.eager > 0)
 
     def describe(self, is_trusted: bool = False) -> str:
-        if self.fault is Fault.OTHER_MODEL and not is_trusted:
+        if self.fault is AnswerFault.OTHER_MODEL and not is_trusted:
             check = "passed over, since checks show another model"
-        elif self.fault is Fault.BROKEN:
+        elif self.fault is AnswerFault.BROKEN:
             check = "passed over, since its answers break more often than others'"
         elif is_trusted:
             check = "trusted, and so never checked"
@@ -103,7 +103,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         assert self.fault is not None
         self.wait = _FIRST_WAITS[self.fault] << min(self.setbacks, _DOUBLINGS_MAX)
 
-    def _blame(self, fault: Fault) -> None:
+    def _blame(self, fault: AnswerFault) -> None:
         self.fault, self.log_odds, self.quiet, self.recent = fault, None, 0, 0
         self.take_chance()
         self.setbacks += 1
@@ -114,7 +114,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         self.answers += 1
         self.broken += is_broken
         self.recent = (self.recent << 1 | is_broken) % (1 << _RECENT_ANSWERS)
-        if self.fault is Fault.BROKEN:
+        if self.fault is AnswerFault.BROKEN:
             self._note_second_chance(is_broken)
         elif is_broken and self.rest:
             self.rest -= 1
@@ -124,7 +124,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
 
     def _note_second_chance(self, is_broken: bool) -> None:
         if is_broken:
-            self._blame(Fault.BROKEN)
+            self._blame(AnswerFault.BROKEN)
             return
         self.quiet += 1
         self.wait = 0
@@ -141,7 +141,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         elif is_broken:
             self.log_odds += math.log((1 - _SHARE_IF_FAULTY) / (1 - SELLERS_SHARE))
         if self.log_odds >= math.log(_ODDS_TO_BLAME * (self.cleared + 1) ** 2):
-            self._blame(Fault.BROKEN)
+            self._blame(AnswerFault.BROKEN)
         elif self.log_odds <= math.log(_ODDS_TO_CLEAR) or self.quiet >= _QUIET_ANSWERS:
             self.log_odds = None
             self.cleared += 1
@@ -155,7 +155,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
 
         Returns whether others may have been told of it.
         """
-        is_blamed = self.fault is Fault.OTHER_MODEL
+        is_blamed = self.fault is AnswerFault.OTHER_MODEL
         # A blamed seller's second chance clears the public part.
         was_told = is_blamed and (self.public_evidence >= _EVIDENCE_TO_BLAME or self.setbacks > 1)
         if is_blamed:
@@ -185,15 +185,15 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         self.public_evidence = max(0.0, self.public_evidence + excess * (is_public or excess < 0))
         self.doubt = max(0.0, self.doubt + min(excess, 0.0))
         self.passed += excess <= 0
-        if self.fault is Fault.OTHER_MODEL:
+        if self.fault is AnswerFault.OTHER_MODEL:
             if excess > 0:
-                self._blame(Fault.OTHER_MODEL)
+                self._blame(AnswerFault.OTHER_MODEL)
             else:
                 self.wait = 0
                 self.fault = self.fault if self.evidence else None
             self.public_evidence = 0.0
         elif self.evidence >= _EVIDENCE_TO_BLAME:
-            self._blame(Fault.OTHER_MODEL)
+            self._blame(AnswerFault.OTHER_MODEL)
             self.passed, self.eager = 0, _EAGER_CHECKS
             return self.public_evidence >= _EVIDENCE_TO_BLAME
         elif before <= _EVIDENCE_TO_SUSPECT < self.evidence:

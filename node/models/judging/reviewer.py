@@ -11,23 +11,23 @@ import trio
 
 from econode.functions.scheduling.check_rate import compute_check_interval
 from node.calls.buyer import Buyer
-from node.calls.orders import Receipt
+from node.calls.orders import CallReceipt
 from node.calls.ratings.service import Ratings
 from node.calls.spending import Spending
 from node.grants.book import GRANTS_MAX
 from node.grants.purse import ASKER
-from node.models.fit import Source
+from node.models.fit import ModelCopy
 from node.models.judging.check import (
     REPEATED_TOKENS,
-    Answer,
     AskCopy,
-    Check,
-    Finding,
+    ModelCheck,
+    ModelFinding,
+    SellerAnswer,
     Trials,
 )
 from node.models.judging.checkers import Checkers, have_same_weights
 from node.models.judging.faults import (
-    Said,
+    WholeAnswer,
     find_fault,
     is_endless,
     outlasts_prompt,
@@ -42,7 +42,7 @@ from node.models.judging.logprobs import (
 from node.models.judging.record import ModelRecord
 from node.models.judging.record_book import ModelRecords
 from node.models.judging.steering import Steering
-from node.models.judging.watch import KEPT_BYTES_MAX, Watch
+from node.models.judging.watch import KEPT_BYTES_MAX, AnswerWatch
 from node.models.message_requests import translate_message
 from node.models.nesting import Json
 from node.place import NodeContext
@@ -67,8 +67,8 @@ _dice = random.SystemRandom()
 
 @dataclass(eq=False)
 class _Review:
-    watch: Watch
-    receipt: Receipt
+    watch: AnswerWatch
+    receipt: CallReceipt
     ask: AskCopy
 
     @property
@@ -110,16 +110,16 @@ class Reviewer:
             described[seller].append(f"{model} ({self.describe(model, seller)})")
         return dict(described)
 
-    def watch(self, meter: TokenMeter, sources: Mapping[bytes, Source]) -> Watch:
+    def watch(self, meter: TokenMeter, sources: Mapping[bytes, ModelCopy]) -> AnswerWatch:
         """Call this for a request that makes text."""
         model, is_reliable = meter.request.model, self._checkers.is_reliable
         is_exempt = is_reliable if self._node.config.calls.check_models else lambda _: True
         may_check = len(sources) > 1 and not all(map(is_exempt, sources)) and is_checkable(meter)
         steering = Steering(self._records, model, sources, is_exempt, may_check)
         with_logprobs = ask_for_logprobs(meter) if may_check else None
-        return Watch(meter, sources, steering, may_check, with_logprobs)
+        return AnswerWatch(meter, sources, steering, may_check, with_logprobs)
 
-    def submit(self, watch: Watch, receipt: Receipt, ask: AskCopy) -> None:
+    def submit(self, watch: AnswerWatch, receipt: CallReceipt, ask: AskCopy) -> None:
         """Have an answer judged. If too many wait, it counts neither for its seller nor against."""
         review = _Review(watch, receipt, ask)
         is_own = receipt.seller == self._node.key.public
@@ -129,7 +129,7 @@ class Reviewer:
         elif has_room and (watch.steering.compared or not is_own):
             self._waiting_bytes += review.size * _offer(self._to_judge, review)
 
-    def note_unfinished(self, watch: Watch) -> None:
+    def note_unfinished(self, watch: AnswerWatch) -> None:
         """Count a request that has failed, or whose client has hung up.
 
         On a rival's side it counts as broken, so that hanging up on rivals blames no seller.
@@ -210,7 +210,7 @@ class Reviewer:
         if not (answer.request and checkers):
             return
         self._records.open(review.model, seller).note_attempt()
-        check = Check(answer, review.ask, self._trials)
+        check = ModelCheck(answer, review.ask, self._trials)
         finding = await check.run(checkers, may_repeat)
         self._save_up(review, 0 if is_watched else -check.spent)
         if finding is not None:
@@ -227,7 +227,7 @@ class Reviewer:
                 return False
         return is_watched or cost <= self._savings.get(review.payer, 0)
 
-    def _note_finding(self, review: _Review, finding: Finding) -> None:
+    def _note_finding(self, review: _Review, finding: ModelFinding) -> None:
         seller = review.receipt.seller
         record = self._records.open(review.model, seller)
         if not finding.is_settled:
@@ -247,7 +247,7 @@ def _offer(channel: trio.MemorySendChannel[_Review], review: _Review) -> bool:
     return True
 
 
-def _read(watch: Watch) -> tuple[Json, Said]:
+def _read(watch: AnswerWatch) -> tuple[Json, WholeAnswer]:
     """The request in the form of a chat, and its answer. Blocks."""
     request: Json = {}
     with suppress(ValueError, RecursionError, Problem):  # its answer must then only have a text
@@ -267,10 +267,10 @@ def _is_broken(review: _Review) -> bool:
     return bool(find_fault(request, said))
 
 
-def _read_for_check(review: _Review) -> Answer:
+def _read_for_check(review: _Review) -> SellerAnswer:
     """Blocks."""
     request, said = _read(review.watch)
     lines, receipt = review.watch.lines, review.receipt
     spots = choose_spots(lines, said, request.get("temperature") == 0)
     has_logprobs = any(b'"top_logprobs"' in line for line in lines)
-    return Answer(receipt.seller, request, spots, receipt.paid.inputs, has_logprobs)
+    return SellerAnswer(receipt.seller, request, spots, receipt.paid.inputs, has_logprobs)

@@ -4,16 +4,16 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
-from node.models.judging.record import SELLERS_SHARE, Fault, ModelRecord
+from node.models.judging.record import SELLERS_SHARE, AnswerFault, ModelRecord
 from node.models.judging.record_book import ModelRecords
-from protocols.calls.routing import SellerRecord, compute_retry_price_max
-from protocols.models.model_routing import Candidate
+from protocols.calls.routing import CallExperience, compute_retry_price_max
+from protocols.models.model_routing import ServerCandidate
 
 _UNCHECKED_MARKUP_PARTS = 8
 """A seller that has not passed its checks ranks as if it cost an eighth more."""
 _NO_RECORD = ModelRecord()
 _dice = random.SystemRandom()
-Pick = Callable[[Sequence[Candidate]], tuple[SellerRecord, bool]]
+Pick = Callable[[Sequence[ServerCandidate]], tuple[CallExperience, bool]]
 
 
 class Steering:
@@ -47,11 +47,11 @@ class Steering:
     def _find(self, seller: bytes) -> ModelRecord:
         return self._records.find(self._model, seller) or _NO_RECORD
 
-    def _find_fault(self, seller: bytes) -> Fault | None:
+    def _find_fault(self, seller: bytes) -> AnswerFault | None:
         fault = self._find(seller).fault
-        return None if fault is Fault.OTHER_MODEL and self._is_exempt(seller) else fault
+        return None if fault is AnswerFault.OTHER_MODEL and self._is_exempt(seller) else fault
 
-    def choose(self, suited: Sequence[Candidate], pick: Pick) -> tuple[SellerRecord, bool]:
+    def choose(self, suited: Sequence[ServerCandidate], pick: Pick) -> tuple[CallExperience, bool]:
         """`pick` gives the best of some servers, and whether the request goes there now."""
         suited = list(map(self._mark_up, suited))
         sound = [each for each in suited if not self._find_fault(each.record.seller)]
@@ -76,10 +76,10 @@ class Steering:
     def _is_due(self, seller: bytes) -> bool:
         """Whether a faulty seller may have this request, by which it can then be judged."""
         fault = self._find_fault(seller)
-        can_judge = fault is Fault.BROKEN or (fault and self._is_checkable)
+        can_judge = fault is AnswerFault.BROKEN or (fault and self._is_checkable)
         return bool(can_judge) and (not self._find(seller).wait or seller == self._has_chance)
 
-    def _mark_up(self, candidate: Candidate) -> Candidate:
+    def _mark_up(self, candidate: ServerCandidate) -> ServerCandidate:
         seller, price = candidate.record.seller, candidate.price
         if price is None or self._is_exempt(seller) or self._find(seller).has_passed:
             return candidate

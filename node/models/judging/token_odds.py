@@ -21,7 +21,7 @@ _USUAL_TEMPERATURES = {0.1, 0.2, 0.3, 0.45, 0.6, 0.7, 0.85, 1.0, 1.3}
 _PENALTIES = (1.0, 0.4, 0.15, 0.03)
 
 
-class Spot(NamedTuple):
+class AnswerPosition(NamedTuple):
     """A place in an answer: the text `before` and `after` it, and the seller's `claim` there."""
 
     before: str
@@ -29,7 +29,7 @@ class Spot(NamedTuple):
     claim: Spread | None
 
 
-class Reading(NamedTuple):
+class OddsReading(NamedTuple):
     """What a server may have done to its probabilities before it reported them.
 
     It has divided the logits by the `temperature`, and multiplied the odds of each token that has
@@ -50,13 +50,15 @@ def measure_distance(claim: Spread, reference: Spread) -> float:
     return max(sum(abs(claim[x] - reference.get(x, 0.0)) for x in tokens), missed)
 
 
-def list_readings(temperature: float | None) -> list[Reading]:
+def list_readings(temperature: float | None) -> list[OddsReading]:
     """Without a `temperature` in its request, a server may take the model's own."""
     temperatures = _USUAL_TEMPERATURES if temperature is None else {1.0, min(temperature, 2) or 1.0}
-    return [Reading(x, penalty) for x in temperatures for penalty in _PENALTIES]
+    return [OddsReading(x, penalty) for x in temperatures for penalty in _PENALTIES]
 
 
-def undo_sampling(spot: Spot, reference: Spread, prompt: str, by: Reading) -> Spot:
+def undo_sampling(
+    spot: AnswerPosition, reference: Spread, prompt: str, by: OddsReading
+) -> AnswerPosition:
     """The spot with the claim that such a server would have made before its sampling.
 
     The claim's sum is lost, as it is by `top_p`, so it gets that of the same tokens in `reference`.
@@ -76,7 +78,7 @@ def _scale(spread: Spread, total: float) -> Spread:
     return {token: odds / present * total for token, odds in spread.items()}
 
 
-def measure_gap(spot: Spot, reference: Spread, prompt: str) -> float | None:
+def measure_gap(spot: AnswerPosition, reference: Spread, prompt: str) -> float | None:
     """How much less likely a greedy answer's next token is than the best one, as a logarithm.
 
     None if the best token has come before, since a server's penalty may then have put it back.
@@ -92,7 +94,7 @@ def measure_gap(spot: Spot, reference: Spread, prompt: str) -> float | None:
 
 
 def compute_excess(
-    spots: Sequence[Spot], references: Sequence[Spread], prompt: str
+    spots: Sequence[AnswerPosition], references: Sequence[Spread], prompt: str
 ) -> float | None:
     """The excess of an answer against another copy's spreads; None if they tell nothing."""
     pairs = list(zip(spots, references, strict=True))
@@ -103,7 +105,10 @@ def compute_excess(
 
 
 def compute_least_excess(
-    spots: Sequence[Spot], references: Sequence[Spread], prompt: str, temperature: float | None
+    spots: Sequence[AnswerPosition],
+    references: Sequence[Spread],
+    prompt: str,
+    temperature: float | None,
 ) -> float:
     """The excess under the reading that suits the seller best, for all spots at once."""
     pairs = list(zip(spots, references, strict=True))

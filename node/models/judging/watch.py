@@ -5,10 +5,10 @@ from dataclasses import dataclass, field, replace
 
 import trio
 
-from node.calls.exchanges import Paid
-from node.calls.orders import Receipt
+from node.calls.exchanges import BilledCall
+from node.calls.orders import CallReceipt
 from node.grants.purse import ASKER, Asker
-from node.models.fit import Source
+from node.models.fit import ModelCopy
 from node.models.judging.logprobs import hide_logprobs
 from node.models.judging.steering import Steering
 from protocols.calls.metering import TokenMeter
@@ -25,10 +25,10 @@ class Withdrawal:
         self.is_withdrawn = False
         """Set before such a cancellation, which then does not count against the seller."""
         self.is_bought = False
-        self.bill: Paid | None = None
+        self.bill: BilledCall | None = None
         self._billed = trio.Event()
 
-    def note_bill(self, bill: Paid) -> None:
+    def note_bill(self, bill: BilledCall) -> None:
         self.bill = bill
         self._billed.set()
 
@@ -38,7 +38,7 @@ class Withdrawal:
 
 
 @dataclass(eq=False)
-class Watch:
+class AnswerWatch:
     """`sources` are the copies to which the request may go.
 
     Whenever an answer could be checked, sellers get `with_logprobs` in place of the request. The
@@ -46,7 +46,7 @@ class Watch:
     """
 
     meter: TokenMeter
-    sources: Mapping[bytes, Source]
+    sources: Mapping[bytes, ModelCopy]
     steering: Steering
     is_checkable: bool
     with_logprobs: bytes | None
@@ -61,5 +61,5 @@ class Watch:
         self.lines += lines if self.size <= KEPT_BYTES_MAX else ()
         return list(map(hide_logprobs, lines)) if self.with_logprobs else lines
 
-    def take_whole(self, receipt: Receipt) -> Receipt:
+    def take_whole(self, receipt: CallReceipt) -> CallReceipt:
         return replace(receipt, pieces=self.take(receipt.pieces))

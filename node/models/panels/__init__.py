@@ -1,5 +1,5 @@
 """Panels: aliases for several models, which answer one chat together.
 
-A `sitting` asks the members, by the panel's way. `ballot` counts their answers, in one
+A `session` asks the members, by the panel's way. `ballot` counts their answers, in one
 `spelling`, and `weights` grades them on questions with known answers.
 """

@@ -15,7 +15,7 @@ def compute_weight(right: int, answered: int) -> float:
     return max(_WEIGHT_MIN, math.log(odds)) if right else _WEIGHT_MIN
 
 
-class Ballot:
+class PanelBallot:
     """Members go by their index. In a tie, the answer of the heaviest, and then the first, wins."""
 
     def __init__(self, weights: Sequence[float]) -> None:

@@ -5,7 +5,7 @@ import unicodedata
 from collections.abc import Sequence
 from decimal import Decimal
 
-from node.models.panels.questions import Question
+from node.models.panels.questions import KnownQuestion
 from node.models.panels.spelling import normalize
 
 _NUMBER = re.compile(r"(?:(?<![\w)])-)?(?<![\w.])(?:\d{1,3}(?:,\d{3})+(?!\d)|\d+)(?:\.\d+)?", re.A)
@@ -21,7 +21,7 @@ _NEAR_CHARS = 40
 _SENTENCE_CHARS_MAX = 20_000
 
 
-def is_right(reply: str, question: Question, all_questions: Sequence[Question]) -> bool:
+def is_right(reply: str, question: KnownQuestion, all_questions: Sequence[KnownQuestion]) -> bool:
     """Whether a reply is the known answer, or a sentence that gives it and no other.
 
     Other answers are the question's further choices, those to the other questions, and for a

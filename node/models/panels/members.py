@@ -11,16 +11,16 @@ import msgspec
 import trio
 
 from identity.keys import compute_peer_id
-from node.calls.exchanges import Paid
-from node.calls.orders import Deliver, Receipt
-from node.models.judging.faults import Said, find_fault, read_answer
+from node.calls.exchanges import BilledCall
+from node.calls.orders import CallReceipt, Deliver
+from node.models.judging.faults import WholeAnswer, find_fault, read_answer
 from node.models.judging.watch import Withdrawal
 from node.models.nesting import Json
 from node.models.thoughts import drop_thoughts
 from node.problem import Problem
 from protocols.calls.rates import MICRO
 
-AskModel = Callable[[bytes, Deliver, Withdrawal], Awaitable[Receipt]]
+AskModel = Callable[[bytes, Deliver, Withdrawal], Awaitable[CallReceipt]]
 """Has a chat answered as a stream. Raises Problem."""
 CALLS_AT_ONCE = 8
 LATE_SECONDS = 10.0
@@ -35,15 +35,15 @@ _LOOK_SECONDS = 0.5
 
 
 @dataclass(frozen=True)
-class Reply:
+class PanelReply:
     """One call. With a `problem`, it has no usable answer, but may have a `receipt` or a `bill`."""
 
     model: str
     role: str
-    said: Said
-    receipt: Receipt | None
+    said: WholeAnswer
+    receipt: CallReceipt | None
     problem: Problem | None
-    bill: Paid | None
+    bill: BilledCall | None
 
     @property
     def text(self) -> str | None:
@@ -70,7 +70,7 @@ class Reply:
 
 
 @dataclass(eq=False)
-class Call:
+class PanelCall:
     """A member's call under way. Times are trio's."""
 
     began_at: float = field(default_factory=trio.current_time)
@@ -85,7 +85,7 @@ class Call:
         self.scope.cancel()
 
 
-class Members:
+class PanelMembers:
     """`requirements` are those that the request has after the panel's name.
 
     Until some member has answered, all may be silent for `silence_s`. None gets over `longest_s`.
@@ -98,28 +98,28 @@ class Members:
         self._ask = ask
         self._requirements = requirements
         self._silence_s = silence_s
-        self.replies: list[Reply] = []
+        self.replies: list[PanelReply] = []
         self.quorum = 1
         self._answers = 0
         self._heard_at = -math.inf
         self._answered_at = math.inf
         self._slowest_start_s = self._slowest_answer_s = 0.0
 
-    def make_graded(self, silence_s: float, longest_s: float) -> Members:
+    def make_graded(self, silence_s: float, longest_s: float) -> PanelMembers:
         """The same members, with a list of replies of their own, and no more patience than this.
 
         Grades serve all requests, so this one's requirements must not choose the copies.
         """
-        return Members(self._ask, "", min(silence_s, self._silence_s), longest_s)
+        return PanelMembers(self._ask, "", min(silence_s, self._silence_s), longest_s)
 
-    def find_late_at(self, call: Call) -> float:
+    def find_late_at(self, call: PanelCall) -> float:
         """The time from which another member should be asked beside this one."""
         silent_at = max(call.began_at, call.heard_at) + LATE_SECONDS + self._slowest_start_s
         if self._answered_at == math.inf:
             return silent_at
         return min(silent_at, call.began_at + LATE_SECONDS + _SLOWNESS * self._slowest_answer_s)
 
-    def _find_deadline(self, call: Call) -> float:
+    def _find_deadline(self, call: PanelCall) -> float:
         """Members may share a server, so one's silence counts only while no other writes."""
         since = max(call.began_at, self._heard_at)
         latest = call.began_at + self._longest_s
@@ -129,9 +129,11 @@ class Members:
         silent_at = since + max(patience_s, _SLOWNESS * self._slowest_start_s)
         return min(silent_at, latest, max(call.began_at, self._answered_at) + LONGEST_SECONDS)
 
-    async def ask(self, model: str, role: str, request: Json, call: Call | None = None) -> Reply:
-        call = call or Call()
-        receipt, said, problem = None, Said(), None
+    async def ask(
+        self, model: str, role: str, request: Json, call: PanelCall | None = None
+    ) -> PanelReply:
+        call = call or PanelCall()
+        receipt, said, problem = None, WholeAnswer(), None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._cancel_at_deadline, call)
             with call.scope:
@@ -152,10 +154,10 @@ class Members:
             self._slowest_start_s = max(self._slowest_start_s, call.first_wait_s)
             self._slowest_answer_s = max(self._slowest_answer_s, call.heard_at - call.began_at)
         bill = receipt.paid if receipt else call.withdrawal.bill
-        self.replies.append(Reply(model, role, said, receipt, problem, bill))
+        self.replies.append(PanelReply(model, role, said, receipt, problem, bill))
         return self.replies[-1]
 
-    async def _read(self, model: str, request: Json, call: Call) -> Receipt:
+    async def _read(self, model: str, request: Json, call: PanelCall) -> CallReceipt:
         if self._requirements:
             model += ("&" if "?" in model else "?") + self._requirements
         lines: list[bytes] = []
@@ -169,15 +171,17 @@ class Members:
         body = msgspec.json.encode(request | {"model": model, "stream": True})
         return replace(await self._ask(body, deliver, call.withdrawal), pieces=lines)
 
-    async def _cancel_at_deadline(self, call: Call) -> None:
+    async def _cancel_at_deadline(self, call: PanelCall) -> None:
         while trio.current_time() < self._find_deadline(call):  # it moves both ways
             await trio.sleep(_LOOK_SECONDS)
         call.scope.cancel()
 
-    async def ask_all[T](self, calls: Iterable[tuple[T, str, Json]], role: str) -> dict[T, Reply]:
+    async def ask_all[T](
+        self, calls: Iterable[tuple[T, str, Json]], role: str
+    ) -> dict[T, PanelReply]:
         """Each call has a key, a model and a request. The result has their order."""
         calls = list(calls)
-        replies: dict[T, Reply] = {}
+        replies: dict[T, PanelReply] = {}
         waiting = iter(calls)
 
         async def work() -> None:
@@ -190,7 +194,7 @@ class Members:
         return {key: replies[key] for key, _, _ in calls}
 
 
-def _judge(request: Json, receipt: Receipt) -> tuple[Said, Problem | None]:
+def _judge(request: Json, receipt: CallReceipt) -> tuple[WholeAnswer, Problem | None]:
     """The answer without thoughts, and why it has no vote. Blocks."""
     said = read_answer(receipt.pieces)
     if (text := drop_thoughts(said.text)) != said.text:
@@ -200,7 +204,7 @@ def _judge(request: Json, receipt: Receipt) -> tuple[Said, Problem | None]:
     return said, problem if fault else None
 
 
-def _explain_cancellation(call: Call) -> Problem:
+def _explain_cancellation(call: PanelCall) -> Problem:
     if call.withdrawal.is_withdrawn:
         return Problem("seller-failed", "it was cancelled, since the vote was decided", status=502)
     seconds = trio.current_time() - call.began_at

@@ -13,12 +13,12 @@ _FILE_BYTES_MAX = 1 << 20
 _REMEDY = 'write one line for each, such as {"question": "6 * 7 = ?", "answer": "42"}'
 
 
-class Question(msgspec.Struct, frozen=True):
+class KnownQuestion(msgspec.Struct, frozen=True):
     question: str
     answer: str | int | float | bool
 
 
-def read_questions(path: Path) -> list[Question]:
+def read_questions(path: Path) -> list[KnownQuestion]:
     """Blocks. Raises Problem."""
     where = f"the panel's known_answers, {path.name}"
     questions = []
@@ -26,7 +26,7 @@ def read_questions(path: Path) -> list[Question]:
         lines = decode(read_bounded(path, _FILE_BYTES_MAX)).split("\n")
         for number, line in enumerate(lines, 1):
             where = f"the panel's known_answers, {path.name}, line {number}"
-            questions += [msgspec.json.decode(line, type=Question)] if line.strip() else []
+            questions += [msgspec.json.decode(line, type=KnownQuestion)] if line.strip() else []
     except (OSError, ValueError, RecursionError) as error:
         cause = error.strerror if isinstance(error, OSError) else error
         raise Problem("invalid-config", f"{where}: {cause}", remedy=_REMEDY, status=409) from None

@@ -19,10 +19,10 @@ from node.models.panels.marking import is_right
 from node.models.panels.members import (
     CALLS_AT_ONCE,
     LONGEST_SECONDS,
-    Members,
-    Reply,
+    PanelMembers,
+    PanelReply,
 )
-from node.models.panels.questions import Question, read_questions
+from node.models.panels.questions import KnownQuestion, read_questions
 from node.models.schemas import MemberGrade
 from node.place import NodeContext
 from protocols.bounded import put_newest
@@ -43,7 +43,7 @@ _RIGHT, _WRONG, _OPEN, _VOID = "+-?0"
 @dataclass(frozen=True)
 class _Exam:
     model: str
-    questions: Sequence[Question]
+    questions: Sequence[KnownQuestion]
     digest: str
 
 
@@ -66,7 +66,7 @@ class Weights:
         """The grades so far, if the panel has known answers. Raises Problem."""
         return self._grade(await self._list_exams(panel))
 
-    async def find(self, panel: Panel, members: Members) -> list[float]:
+    async def find(self, panel: Panel, members: PanelMembers) -> list[float]:
         """Raises Problem if the file cannot be read."""
         if not (exams := await self._list_exams(panel)):
             return [1.0] * len(panel.models)
@@ -102,14 +102,14 @@ class Weights:
             for x, y in zip(exams, counts, strict=True)
         ]
 
-    def _retry_later(self, exam: _Exam, members: Members) -> None:
+    def _retry_later(self, exam: _Exam, members: PanelMembers) -> None:
         """The task keeps this request's context, and so spends its token."""
         is_due = trio.current_time() >= self._resting_until.get(exam.digest, -math.inf)
         if is_due and _OPEN in self._get_marks(exam) and self._nursery is not None:
             put_newest(self._resting_until, exam.digest, math.inf, GRADES_MAX)
             self._nursery.start_soon(self._retry, exam, members)
 
-    async def _retry(self, exam: _Exam, members: Members) -> None:
+    async def _retry(self, exam: _Exam, members: PanelMembers) -> None:
         rest_s = _REST_SECONDS
         for seconds in _RETRY_SECONDS:
             await trio.sleep(seconds)
@@ -118,7 +118,7 @@ class Weights:
                 break
         put_newest(self._resting_until, exam.digest, trio.current_time() + rest_s, GRADES_MAX)
 
-    async def _ask_open(self, exam: _Exam, members: Members, until: float = math.inf) -> bool:
+    async def _ask_open(self, exam: _Exam, members: PanelMembers, until: float = math.inf) -> bool:
         """Ask the open questions, while the model answers. False if the token cannot pay."""
         marks = list(self._get_marks(exam))
         waiting = [index for index, mark in enumerate(marks) if mark == _OPEN]
@@ -134,9 +134,9 @@ class Weights:
         return True
 
 
-async def _ask(exam: _Exam, indexes: Sequence[int], members: Members) -> dict[int, Reply]:
+async def _ask(exam: _Exam, indexes: Sequence[int], members: PanelMembers) -> dict[int, PanelReply]:
     """An answer that our limit has cut is asked once more, since a model may think at length."""
-    replies: dict[int, Reply] = {}
+    replies: dict[int, PanelReply] = {}
     for tokens in (_ANSWER_TOKENS, _LONGER_ANSWER_TOKENS):
         calls = ((x, exam.model, _make_request(exam.questions[x], tokens)) for x in indexes)
         replies |= await members.ask_all(calls, ROLE)
@@ -144,18 +144,18 @@ async def _ask(exam: _Exam, indexes: Sequence[int], members: Members) -> dict[in
     return replies
 
 
-def _make_request(question: Question, tokens: int) -> Json:
+def _make_request(question: KnownQuestion, tokens: int) -> Json:
     messages = [{"role": "user", "content": question.question}]
     return {"messages": messages, "temperature": 0, "max_tokens": tokens}
 
 
-def _is_unaffordable(reply: Reply) -> bool:
+def _is_unaffordable(reply: PanelReply) -> bool:
     is_refused = reply.problem is not None and reply.problem.status == 401
     is_limited = reply.problem is not None and reply.problem.type == "limit-reached"
     return is_refused or is_limited or bool(reply.receipt and reply.receipt.paid.refusal)
 
 
-def _mark(exam: _Exam, index: int, reply: Reply) -> str:
+def _mark(exam: _Exam, index: int, reply: PanelReply) -> str:
     if reply.receipt is None or _is_unaffordable(reply):
         return _OPEN
     if not reply.is_whole:

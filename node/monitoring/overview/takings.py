@@ -5,7 +5,7 @@ import trio
 
 from crdt.facts import load_own_fact
 from identity.schema import U63_MAX
-from node.monitoring.overview.tally import RETENTION_MS, Tally
+from node.monitoring.overview.tally import RETENTION_MS, CreditTally
 from node.place import Place
 
 _FACTS_AT_ONCE = 200
@@ -25,7 +25,7 @@ class Takings:
     def __init__(self, place: Place) -> None:
         self._place = place
         self._lock = trio.Lock()
-        self.tally = Tally(place.node.key.public)
+        self.tally = CreditTally(place.node.key.public)
         self._newest_cursor: tuple[int, int] | None = None
         self._oldest_cursor: tuple[int, int] | None = None
         """The log position and item of the oldest fact read; None once the whole week is read."""

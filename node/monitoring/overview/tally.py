@@ -26,7 +26,7 @@ _TRANSFERS = (
 )
 
 
-class Tally:
+class CreditTally:
     """The credits that came and went on one account. `sums` has them by the start of each period
     and by category, such as "earned" or "spent". `failed` has the time at which each of the
     account's own tasks failed; such a task is recognised by the escrow that it releases.
@@ -79,7 +79,7 @@ def _is_fee(fact: Fact, move: Move) -> bool:
     return "treasury" in (move.source_bucket, move.target_bucket)
 
 
-def join_periods(tallies: Iterable[Tally]) -> tuple[Period, ...]:
+def join_periods(tallies: Iterable[CreditTally]) -> tuple[Period, ...]:
     """Add up the tallies of several committees into one list of periods, the oldest first."""
     sums: defaultdict[int, Counter[str]] = defaultdict(Counter)
     for tally in tallies:

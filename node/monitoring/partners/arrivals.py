@@ -9,7 +9,7 @@ from node.home.names import choose_short_name
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.membership.names.service import Naming
-from node.network.peers.presence import Presence
+from node.network.peers.presence import PeerPresence
 from node.place import NodeContext
 
 logger = logging.getLogger("econode.partners")
@@ -44,7 +44,7 @@ class Arrivals:
         return nodes - {node.key.public}
 
     def _report_changes(self) -> None:
-        online = self._node.services[Presence].list_online() & self._list_nodes()
+        online = self._node.services[PeerPresence].list_online() & self._list_nodes()
         now = trio.current_time()
         self._unreported_since = {
             key: self._unreported_since.get(key, now) for key in online - self._reported_online

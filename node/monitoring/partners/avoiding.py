@@ -14,7 +14,7 @@ class AvoidingSweeps(AvoidanceListener):
 
     def leave_avoided(self) -> None:
         node = self._node
-        runs = node.services[Buyer].deals.runs.records.values()
+        runs = node.services[Buyer].suppliers.runs.records.values()
         for job in {run.job for run in runs if run.seller in node.avoided}:
             sweep = node.services[Sweeps].find(job)
             for array in sweep.arrays if sweep else ():

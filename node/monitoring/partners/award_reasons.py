@@ -6,7 +6,7 @@ from econode.exec.place import award
 from econode.exec.place.auction import assess_bid
 from econode.schemas.commands import CommandBid, CommandBids
 from econode.text.peer_names import format_peer_name
-from protocols.calls.routing import FIRST_BYTE_US_FLOOR, SellerRecord
+from protocols.calls.routing import FIRST_BYTE_US_FLOOR, CallExperience
 
 ONLY_BIDDER = "it is the only bidder"
 SWEEP = "a sweep's inputs are spread over the sellers that can run them"
@@ -29,7 +29,7 @@ def explain_command(winner: CommandBid, found: CommandBids, notes: Sequence[str]
     rivals = [assess_bid(x, None) for x in found.bids if x is not winner and not x.obstacle]
     if not rivals:
         return "you chose it" if found.on else ONLY_BIDDER
-    demand = award.Demand(found.core_s, found.busy_cores)
+    demand = award.CommandDemand(found.core_s, found.busy_cores)
     offer = assess_bid(winner, None)
     rival = min(rivals, key=lambda other: award.compute_score(other, demand))
     if award.compute_score(rival, demand) < award.compute_score(offer, demand):
@@ -38,7 +38,7 @@ def explain_command(winner: CommandBid, found: CommandBids, notes: Sequence[str]
 
 
 def explain_call(
-    winner: SellerRecord, priced: Sequence[tuple[SellerRecord, int]], now_ms: int
+    winner: CallExperience, priced: Sequence[tuple[CallExperience, int]], now_ms: int
 ) -> str:
     """The winner's greatest advantage over the best other seller."""
     rivals = [pair for pair in priced if pair[0] is not winner]
@@ -47,7 +47,7 @@ def explain_call(
     price = next(price for record, price in priced if record is winner)
     rival, rival_price = min(rivals, key=lambda pair: pair[0].rank(pair[1], now_ms))
 
-    def estimate_wait(record: SellerRecord) -> float:
+    def estimate_wait(record: CallExperience) -> float:
         return record.estimate_finish_ppm(now_ms) * (1 + record.under_way / max(1, record.slots))
 
     advantages = {

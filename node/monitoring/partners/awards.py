@@ -10,11 +10,11 @@ import msgspec
 from msgspec.structs import replace
 
 from crdt.reputation import PPM
-from econode.exec.formats.messages import WARE
+from econode.exec.formats.messages import PRODUCT
 from econode.schemas.commands import CommandBid
 from identity.keys import compute_peer_id
 from node.calls.market import UNREACHED, replace_unprintable
-from node.calls.search import AwardListener, Search
+from node.calls.search import AwardListener, SellerSearch
 from node.exec.buyer.bids import Bids
 from node.grants.purse import ASKER
 from node.machine.beat import await_beat, read_trio_ms
@@ -25,11 +25,11 @@ from node.monitoring.partners.schemas import Award, AwardBid, Awards
 from node.place import NodeContext
 from node.schemas.direct_prices import PriceUnit, WorkKind
 from node.tasks.jobs.service import Jobs, may_see_command
-from node.tasks.jobs.store import Job
+from node.tasks.jobs.store import TrackedJob
 from protocols.bounded import put_newest
 from protocols.calls.metering import compute_model_id
 from protocols.calls.rates import MICRO
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 FILE = "awards.json"
 FILE_BYTES_MAX = 1 << 23
@@ -65,9 +65,9 @@ class AwardBook(AwardListener):
 
     def note_award(
         self,
-        search: Search,
-        winner: SellerRecord,
-        priced: list[tuple[SellerRecord, int]],
+        search: SellerSearch,
+        winner: CallExperience,
+        priced: list[tuple[CallExperience, int]],
         is_familiar: bool,
     ) -> None:
         order = search.order
@@ -94,7 +94,9 @@ class AwardBook(AwardListener):
         made = Award(now_ms, kind, name, id_, UNITS[kind], _shorten(reason), (*bids[:BIDS_MAX],))
         put_newest(self._awards, key, made, AWARDS_MAX)
 
-    def _judge_command(self, job: Job, winner: SellerRecord) -> tuple[list[AwardBid], str] | None:
+    def _judge_command(
+        self, job: TrackedJob, winner: CallExperience
+    ) -> tuple[list[AwardBid], str] | None:
         """The bids as the job saw them, and the reason; None if they are no longer known."""
         found = self._node.services[Bids].recall("" if job.is_moving else job.record.order.name)
         peer = compute_peer_id(winner.seller)
@@ -110,7 +112,7 @@ class AwardBook(AwardListener):
         return [_convert_bid(bid, bid is won) for bid in found.bids], reason
 
     def _list_quotes(
-        self, search: Search, kind: WorkKind, winner: SellerRecord
+        self, search: SellerSearch, kind: WorkKind, winner: CallExperience
     ) -> Iterator[AwardBid]:
         market = search.market
         for seller in dict.fromkeys([winner.seller, *market.invited]):
@@ -152,9 +154,9 @@ class AwardBook(AwardListener):
         return self._file.warnings
 
 
-def _classify(search: Search) -> WorkKind:
+def _classify(search: SellerSearch) -> WorkKind:
     order = search.order
-    if order.capability == WARE:
+    if order.capability == PRODUCT:
         return "command"
     if order.payer is not None:
         return "function"
@@ -162,10 +164,10 @@ def _classify(search: Search) -> WorkKind:
 
 
 def _explain_quotes(
-    search: Search,
+    search: SellerSearch,
     kind: WorkKind,
-    winner: SellerRecord,
-    priced: list[tuple[SellerRecord, int]],
+    winner: CallExperience,
+    priced: list[tuple[CallExperience, int]],
     is_familiar: bool,
 ) -> str:
     if kind == "command":
@@ -177,7 +179,7 @@ def _explain_quotes(
     return reasons.explain_call(winner, search.price_for_comparison(priced), read_trio_ms())
 
 
-def _add_purchase(award: Award, kind: WorkKind, winner: SellerRecord) -> Award:
+def _add_purchase(award: Award, kind: WorkKind, winner: CallExperience) -> Award:
     peer = compute_peer_id(winner.seller)
     bids = award.bids
     known = next((bid for bid in bids if bid.peer_id == peer), None)
@@ -197,7 +199,7 @@ def _convert_bid(bid: CommandBid, has_won: bool) -> AwardBid:
     )
 
 
-def _convert_quote(record: SellerRecord, kind: WorkKind, has_won: bool) -> AwardBid:
+def _convert_quote(record: CallExperience, kind: WorkKind, has_won: bool) -> AwardBid:
     peer = compute_peer_id(record.seller)
     if (rates := record.rates) is None:
         return AwardBid(peer, has_won, obstacle=_shorten(record.note) or UNREACHED)

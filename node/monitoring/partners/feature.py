@@ -10,13 +10,13 @@ from node.monitoring.partners.handlers import PartnerHandlers
 from node.monitoring.partners.links import PartnerLinks
 from node.monitoring.partners.pool import PoolView
 from node.monitoring.partners.prices import DirectPrices
-from node.monitoring.partners.service import Partners
+from node.monitoring.partners.service import PartnerService
 from node.monitoring.partners.standings import StandingView
 
 FEATURE = Feature(
     handlers=PartnerHandlers,
     per_node=(
-        Partners,
+        PartnerService,
         PartnerLinks,
         PoolView,
         Arrivals,

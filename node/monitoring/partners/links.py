@@ -6,10 +6,10 @@ from node.calls.listings.service import Listings
 from node.home.distance import find_internet_hosts
 from node.machine.beat import await_beat
 from node.models.shelf import Shelf
-from node.network.links.address_book import Entry
+from node.network.links.address_book import AddressEntry
 from node.network.links.circuit import is_circuit
 from node.network.peers.dialler import Dialler
-from node.network.peers.presence import Presence
+from node.network.peers.presence import PeerPresence
 from node.place import NodeContext
 
 POLL_SECONDS = 2.0
@@ -36,7 +36,7 @@ class PartnerLinks:
                     self._dial_through_relays(nursery, partners)
                 await await_beat(POLL_SECONDS)
 
-    def _choose_partners(self) -> dict[bytes, Entry]:
+    def _choose_partners(self) -> dict[bytes, AddressEntry]:
         """The nodes across the internet that this one may need, or that may need it."""
         node = self._node
         distant = {
@@ -51,7 +51,7 @@ class PartnerLinks:
         wanted.sort(key=lambda peer: (peer not in serving, -distant[peer].record.time_ms))
         return {peer: distant[peer] for peer in wanted[:PARTNERS_MAX]}
 
-    def _is_distant(self, peer: bytes, entry: Entry) -> bool:
+    def _is_distant(self, peer: bytes, entry: AddressEntry) -> bool:
         has_relay = any(map(is_circuit, entry.addresses))
         return has_relay or peer in self._node.replies or bool(find_internet_hosts(entry.addresses))
 
@@ -68,11 +68,13 @@ class PartnerLinks:
             serving.add(node.key.public)
         return serving
 
-    def _dial_through_relays(self, nursery: trio.Nursery, partners: dict[bytes, Entry]) -> None:
+    def _dial_through_relays(
+        self, nursery: trio.Nursery, partners: dict[bytes, AddressEntry]
+    ) -> None:
         """A relayed connection lets both sides punch a hole where a rendezvous fails."""
         node = self._node
         connected = node.transport.list_connected()
-        online = node.services[Presence].list_online()
+        online = node.services[PeerPresence].list_online()
         circuits = {
             peer: list(filter(is_circuit, entry.addresses))
             for peer, entry in partners.items()

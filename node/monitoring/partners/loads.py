@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 import trio
 
 from node.calls.roles import QuoteListener
-from node.calls.wire import Wire
+from node.calls.wire import CallWire
 from node.place import NodeContext
 from protocols.calls.messages import Ask, Quote
 
@@ -18,7 +18,7 @@ _VALID_SECONDS = 15.0
 
 @dataclass(slots=True)
 class _Inquiry:
-    ware: bytes
+    product: bytes
     asked_at: float = float("-inf")
     answered: trio.Event = field(default_factory=trio.Event)
     quote: Quote | None = None
@@ -29,18 +29,18 @@ class Loads(QuoteListener):
     """Asks only connected sellers, and opens no connection."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._inquiries: dict[bytes, _Inquiry] = {}
 
-    async def fetch_quotes(self, wares: dict[bytes, bytes]) -> dict[bytes, Quote]:
-        """Given a ware's id for each seller, return the quotes of those that reply in time."""
-        self.ask(wares)
+    async def fetch_quotes(self, products: dict[bytes, bytes]) -> dict[bytes, Quote]:
+        """Given a product's id for each seller, return the quotes of those that reply in time."""
+        self.ask(products)
         return await self.await_quotes()
 
-    def ask(self, wares: dict[bytes, bytes]) -> None:
+    def ask(self, products: dict[bytes, bytes]) -> None:
         self._inquiries = {
-            seller: self._ask(seller, ware)
-            for seller, ware in wares.items()
+            seller: self._ask(seller, product)
+            for seller, product in products.items()
             if self._wire.can_reach(seller)
         }
 
@@ -56,19 +56,19 @@ class Loads(QuoteListener):
             if inquiry.quote and inquiry.quoted_at > oldest
         }
 
-    def _ask(self, seller: bytes, ware: bytes) -> _Inquiry:
+    def _ask(self, seller: bytes, product: bytes) -> _Inquiry:
         inquiry = self._inquiries.get(seller)
-        if inquiry is None or inquiry.ware != ware:
-            inquiry = _Inquiry(ware)
+        if inquiry is None or inquiry.product != product:
+            inquiry = _Inquiry(product)
         if trio.current_time() >= inquiry.asked_at + _FRESH_SECONDS:
             inquiry.asked_at = trio.current_time()
             inquiry.answered = trio.Event()
-            self._wire.send(seller, Ask(ware))
+            self._wire.send(seller, Ask(product))
         return inquiry
 
     def note_quote(self, seller: bytes, quote: Quote) -> None:
         inquiry = self._inquiries.get(seller)
-        if inquiry and inquiry.ware == quote.capability:
+        if inquiry and inquiry.product == quote.capability:
             inquiry.quote = quote
             inquiry.quoted_at = trio.current_time()
             inquiry.answered.set()

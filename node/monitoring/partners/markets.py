@@ -16,7 +16,7 @@ from node.home.built_in import BUILT_IN
 from node.monitoring.partners.schemas import CapabilityMarket, MarketSeller
 from node.place import NodeContext
 from node.tasks.shortlists import FUNCTION_CAPABILITIES
-from protocols.agents.ranking.records import Counts, TrackRecord, add_counts
+from protocols.agents.ranking.records import AnswerCounts, TrackRecord, add_counts
 from protocols.calls.rates import MICRO
 
 MARKETS_MAX, SELLERS_MAX = 64, 32
@@ -72,7 +72,7 @@ def _describe_market(
     return CapabilityMarket(capability, tuple(ranked[:SELLERS_MAX]))
 
 
-def _describe_record(record: TrackRecord, heard: list[Counts]) -> str:
+def _describe_record(record: TrackRecord, heard: list[AnswerCounts]) -> str:
     """A record in words. The claims of others stay apart from this node's own ratings."""
     parts = []
     if record.totals.total:

@@ -3,20 +3,20 @@
 from msgspec.structs import replace
 
 from crdt.facts.resources import Resources
-from econode.exec.formats.messages import WARE
+from econode.exec.formats.messages import PRODUCT
 from econode.machine.platforms import MACHINE
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id, parse_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.calls.listings.service import Listings
 from node.calls.market import replace_unprintable
 from node.exec.buyer.bids import Bids
-from node.exec.seller.ware import CommandSales
+from node.exec.seller.product import CommandSales
 from node.membership.names.service import Naming
 from node.models.shelf import Shelf
 from node.monitoring.partners.loads import CommandQuotes, Loads
 from node.monitoring.partners.schemas import Pool, PoolMachine
-from node.monitoring.partners.service import Partners
+from node.monitoring.partners.service import PartnerService
 from node.place import NodeContext
 from node.schemas.status import Partner
 from protocols.calls.messages import Quote
@@ -34,19 +34,19 @@ class PoolView:
     async def describe(self) -> Pool:
         """Describe this machine and its partners. Waits briefly for the partners' loads."""
         node = self._node
-        listing = node.services[Partners].describe(POOL_PARTNERS_MAX)
+        listing = node.services[PartnerService].describe(POOL_PARTNERS_MAX)
         partners = {parse_peer_id(partner.peer_id): partner for partner in listing.partners}
         offers = node.services[Listings].list_offers()
-        function_wares = {
+        function_products = {
             seller: compute_functions_id(capability.id)
             for seller in partners
             for capability in offers.get(seller, ())
             if capability.name == CAPABILITY
         }
-        self._commands.ask(dict.fromkeys(function_wares, WARE))
-        quotes = await self._loads.fetch_quotes(function_wares)
+        self._commands.ask(dict.fromkeys(function_products, PRODUCT))
+        quotes = await self._loads.fetch_quotes(function_products)
         command_quotes = await self._commands.await_quotes()
-        models = node.services[Partners].list_models()
+        models = node.services[PartnerService].list_models()
         machines = [_describe_this_machine(node, listing.own_offers)]
         for key, partner in partners.items():
             machine = _describe_partner(node, key, partner, models.get(key, []))
@@ -57,7 +57,7 @@ class PoolView:
 
 
 def _describe_this_machine(node: NodeContext, offer_words: tuple[str, ...]) -> PoolMachine:
-    offers = node.services[Offers]
+    offers = node.services[SoldCapabilities]
     peer = compute_peer_id(node.key.public)
     memory_bytes, cores, gpus = offers.resources.amounts
     is_shared = False

@@ -7,16 +7,16 @@ from typing import Literal
 
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.calls.listings.service import Listings
 from node.membership.names.service import Naming
 from node.models.shelf import Shelf
-from node.network.peers.presence import Presence
+from node.network.peers.presence import PeerPresence
 from node.place import NodeContext
 from node.schemas.status import Partner, PartnerList
 from node.scripts import python, wasm
 from node.services.direct_sellers import is_committee_unavailable
-from node.sharing.blocking import Blocking
+from node.sharing.blocking import AccountBlocks
 
 SHOWN_MAX = 32
 _WORDS = {
@@ -38,7 +38,7 @@ def order_by_name(name: str | None) -> tuple[bool, str]:
     return not name, re.sub("[0-9]+", lambda digits: digits[0].zfill(20), (name or "").casefold())
 
 
-class Partners:
+class PartnerService:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
 
@@ -57,13 +57,13 @@ class Partners:
         shelf = node.services[Shelf]
         if is_committee_unavailable(node.main):
             offered = node.services[Listings].list_offers()
-            offered[node.key.public] = node.services[Offers].list_offered()
+            offered[node.key.public] = node.services[SoldCapabilities].list_offered()
         else:  # unlike a listing, the ledger shows a seller's pause
             offered = dict(node.main.chain.state.offers())
             listed = node.services[Listings].list_offers() if node.own_machines else {}
             offered |= {key: listed[key] for key in node.own_machines & listed.keys()}
         connections = node.transport.list_connected()
-        online = node.services[Presence].list_online()
+        online = node.services[PeerPresence].list_online()
         known = {*node.logs.directory.get_authors(), *node.main.committee.members}
         known |= {key for key in offered if offered[key]}
         known.discard(node.key.public)
@@ -76,7 +76,7 @@ class Partners:
 
         def describe_one(key: bytes) -> Partner:
             peer = compute_peer_id(key)
-            is_blocked = node.services[Blocking].is_blocked(key)
+            is_blocked = node.services[AccountBlocks].is_blocked(key)
             offers = list_offers(key, models.get(key, ()))
             link: Literal["direct", "relayed"] | None = None
             if key in connections:

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from crdt.direct_reputation import compute_masses, share_allowances
-from crdt.reputation import FOUNDER_GOOD, Masses, ReputationView
+from crdt.reputation import FOUNDER_GOOD, ReputationView, SellerMasses
 from econode.exec.path_names import join_few
 from econode.text.quantities import format_count
 from identity.keys import compute_peer_id
@@ -27,7 +27,7 @@ def list_task_scores(reputation: ReputationView) -> dict[bytes, int]:
 
     A founder begins with a score that no work has earned, and which fades with each snapshot.
     """
-    unearned = Masses(FOUNDER_GOOD)
+    unearned = SellerMasses(FOUNDER_GOOD)
     for _ in range(reputation.number):
         if not (unearned := unearned.fold([])).good:
             break
@@ -82,7 +82,12 @@ class StandingView:
 
         def rank(key: bytes) -> tuple[bool, int, int, bytes]:
             is_new = key not in opinions and key not in task_scores
-            return is_new, -masses.get(key, Masses()).score_ppm(), -task_scores.get(key, 0), key
+            return (
+                is_new,
+                -masses.get(key, SellerMasses()).score_ppm(),
+                -task_scores.get(key, 0),
+                key,
+            )
 
         def describe_one(key: bytes) -> Standing:
             peer = compute_peer_id(key)
@@ -95,7 +100,7 @@ class StandingView:
                 this_node=peer == me,
                 new=not (rated or key in task_scores or key in models),
                 record=describe_record(own, others, key in task_scores, models.get(key, ())),
-                score_ppm=masses.get(key, Masses()).score_ppm() if rated else None,
+                score_ppm=masses.get(key, SellerMasses()).score_ppm() if rated else None,
                 task_score_ppm=task_scores.get(key),
                 bonded=None if node.main.light else state.stake.get(key, "bonded"),
                 banned=state.is_banned(key),
@@ -126,7 +131,7 @@ class StandingView:
             weights = compute_masses({rater: tallies}, allowances, now_ms)
             for tally in (tally.decay(now_ms) for tally in tallies if tally.seller != rater):
                 counts = tally.delivered, tally.failed, tally.wrong
-                weight = weights.get(tally.seller, Masses())
+                weight = weights.get(tally.seller, SellerMasses())
                 if any(counts):
                     opinions[tally.seller].append(Opinion(peer, *counts, weight.good, weight.bad))
         return dict(opinions)

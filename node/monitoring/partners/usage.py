@@ -15,7 +15,7 @@ from crdt.facts import Settled, TaskEnded
 from crdt.facts.tasks import Metered
 from identity.keys import compute_peer_id
 from node.calls.roles import BillListener
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.machine.json_files import read_json, write_json
@@ -23,7 +23,7 @@ from node.monitoring.partners.schemas import Use
 from node.place import NodeContext, Place
 from node.problem import Problem
 from protocols.calls.rates import MICRO
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 FILE = "usage.json"
 ROWS_MAX = 10_000
@@ -80,7 +80,7 @@ class UsageBook(BillListener):
             self._counted[committee] = position
         return is_new
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         """Count the other history's tasks from the cut on. Lost tasks did run, and stay counted."""
         committee = cut.place.id.hex()
         if self._counted.get(committee, -1) >= cut.position:
@@ -135,7 +135,7 @@ class TaskCounter:
         self._book = place.node.services[UsageBook]
         self._committee = place.id.hex()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         # TaskEnded pays checkers
         book = self._book
         payments = executed.find(Settled, TaskEnded)

@@ -8,8 +8,8 @@ from typing import Protocol
 
 import trio
 
-from crdt.directory import Place, Register, Touched
-from crdt.items import Data, Item
+from crdt.directory import DataAddress, Register, Touched
+from crdt.items import Data, LogItem
 from crdt.replica import ReplicaFull
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
@@ -36,7 +36,7 @@ class DataLogs(PeerLogs, Protocol):
     It is a part of `node.network.replication.peer_logs.Logs`.
     """
 
-    async def write(self, item: Item) -> int: ...
+    async def write(self, item: LogItem) -> int: ...
 
 
 class DataService:
@@ -57,7 +57,7 @@ class DataService:
         Returns once the change is in this node's log on disk; peers receive it later. Problems:
         data-full, log-closed, log-not-ready.
         """
-        place = Place(namespace, key)
+        place = DataAddress(namespace, key)
         if value is not None:
             self._check_quota(place, len(value))
         position = await self._write(Data(namespace, key, value))
@@ -68,7 +68,7 @@ class DataService:
             peer_id=compute_peer_id(self._me), namespace=namespace, key=key, position=position
         )
 
-    async def _write(self, item: Item) -> int:
+    async def _write(self, item: LogItem) -> int:
         try:
             with trio.move_on_after(SET_SECONDS_MAX):
                 return await self._logs.write(item)
@@ -88,7 +88,7 @@ class DataService:
             status=503,
         )
 
-    def _check_quota(self, place: Place, size: int) -> None:
+    def _check_quota(self, place: DataAddress, size: int) -> None:
         if not self._logs.directory.has_room(self._me, place, size):
             raise Problem(
                 "data-full",
@@ -111,7 +111,7 @@ class DataService:
             if values and (size > VALUES_PAGE_BYTES_MAX or len(values) >= VALUES_PER_PAGE_MAX):
                 next_cursor = parse_peer_id(values[-1].peer_id).hex()
                 return schemas.DataPage(values=tuple(values), next=next_cursor)
-            values.append(self._describe(author, Place(namespace, key), register))
+            values.append(self._describe(author, DataAddress(namespace, key), register))
         return schemas.DataPage(values=tuple(values), next=None)
 
     async def list(
@@ -145,7 +145,7 @@ class DataService:
         """Watch a key's changes, at all peers or at one. With `wildcard`, `key` is a pattern."""
         watched = None if peer is None else _parse_peer(peer)
         watch = DataWatch(
-            self, Place(namespace, key), watched, self._select_authors(peer), wildcard
+            self, DataAddress(namespace, key), watched, self._select_authors(peer), wildcard
         )
         self._logs.add_listener(watch.hear)
         try:
@@ -153,7 +153,7 @@ class DataService:
         finally:
             self._logs.remove_listener(watch.hear)
 
-    def look(self, author: bytes, place: Place) -> schemas.DataValue | None:
+    def look(self, author: bytes, place: DataAddress) -> schemas.DataValue | None:
         """Return an author's value at `place`, a namespace and key; None if there is none."""
         register = self._logs.directory.get_data(author, *place)
         if register is None:
@@ -168,7 +168,7 @@ class DataService:
             return self._logs.directory.get_authors()
         return [_parse_peer(peer)]
 
-    def _describe(self, author: bytes, place: Place, register: Register) -> schemas.DataValue:
+    def _describe(self, author: bytes, place: DataAddress, register: Register) -> schemas.DataValue:
         try:
             text = register.value.decode()
         except UnicodeDecodeError:
@@ -196,7 +196,7 @@ class DataWatch:
     def __init__(
         self,
         data: DataService,
-        place: Place,
+        place: DataAddress,
         watched: bytes | None,
         authors: Iterable[bytes],
         wildcard: bool = False,
@@ -251,7 +251,7 @@ class DataWatch:
         while self._pending and len(changes) < CHANGES_PER_READ:
             author, key = author_and_key = next(iter(self._pending))
             del self._pending[author_and_key]
-            value = self._data.look(author, Place(self._place.namespace, key))
+            value = self._data.look(author, DataAddress(self._place.namespace, key))
             if value is not None:
                 self._reported.add(author_and_key)
             elif author_and_key in self._reported:

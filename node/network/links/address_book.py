@@ -19,7 +19,7 @@ STALE_MS = 7 * 86_400_000
 """A record whose time differs this much from the local clock may be evicted for another."""
 
 
-class Standing(IntEnum):
+class RecordWorth(IntEnum):
     """How much a peer's record is worth to this node."""
 
     UNKNOWN = 0
@@ -32,7 +32,7 @@ class Standing(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class AddressEntry:
     """A peer's record, its signed bytes, and those of its addresses that can be dialled."""
 
     record: AddressRecord
@@ -61,16 +61,16 @@ class AddressBook:
     """Holds records of any signer, but confirms only those of accounts. Only confirmed records are
     passed on, stored, and offered as peers to dial."""
 
-    def __init__(self, network: bytes, get_standing: Callable[[bytes], Standing]) -> None:
+    def __init__(self, network: bytes, get_standing: Callable[[bytes], RecordWorth]) -> None:
         self._network = network
         self._get_standing = get_standing
-        self._entries: dict[bytes, Entry] = {}
+        self._entries: dict[bytes, AddressEntry] = {}
         self._confirmed: dict[bytes, int] = {}
         """The `version` at which each peer's present record was confirmed, in ascending order."""
         self.version = 0
         """Grows with each record that is confirmed."""
 
-    def get(self, peer: bytes) -> Entry | None:
+    def get(self, peer: bytes) -> AddressEntry | None:
         return self._entries.get(peer)
 
     def add_record(self, data: bytes) -> bytes:
@@ -80,7 +80,9 @@ class AddressBook:
         known = self._entries.get(peer)
         should_store = record.time_ms > known.record.time_ms if known else self._make_room(peer)
         if should_store:
-            self._entries[peer] = Entry(record, data, tuple(filter(is_usable, record.addresses)))
+            self._entries[peer] = AddressEntry(
+                record, data, tuple(filter(is_usable, record.addresses))
+            )
             self._confirmed.pop(peer, None)
             self._confirm(peer)
         return peer
@@ -93,14 +95,14 @@ class AddressBook:
     def list_unconfirmed(self) -> list[bytes]:
         return [peer for peer in self._entries if peer not in self._confirmed]
 
-    def list_confirmed(self, after: int = 0) -> Iterator[tuple[int, bytes, Entry]]:
+    def list_confirmed(self, after: int = 0) -> Iterator[tuple[int, bytes, AddressEntry]]:
         """The version, signer and entry of each record confirmed since version `after`."""
         for peer, version in self._confirmed.items():
             if version > after:
                 yield version, peer, self._entries[peer]
 
     def _confirm(self, peer: bytes) -> None:
-        if self._get_standing(peer) > Standing.UNKNOWN:
+        if self._get_standing(peer) > RecordWorth.UNKNOWN:
             self.version += 1
             self._confirmed[peer] = self.version
 
@@ -114,7 +116,7 @@ class AddressBook:
             return True
         now_ms = read_clock_ms()
 
-        def weigh(other: bytes) -> tuple[Standing, bool]:
+        def weigh(other: bytes) -> tuple[RecordWorth, bool]:
             standing = self._get_standing(other)
             is_fresh = abs(now_ms - self._entries[other].record.time_ms) < STALE_MS
             return standing, is_fresh

@@ -17,7 +17,7 @@ REST_ROUND_TRIPS = 3
 """Retransmissions wait this many more round trips, which leaves most bandwidth to new frames."""
 
 
-class Backlog:
+class FrameBacklog:
     """The long frames of one stream that are not known to have arrived."""
 
     def __init__(self, connection: BoundedYamux) -> None:

@@ -15,7 +15,7 @@ import trio
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.link import RESET_SECONDS_MAX
 from node.network.links.peer_ids import read_public_key
 from node.network.links.yamux import shield_for
@@ -40,7 +40,7 @@ class CopyDetector:
     """Answers peers' tokens, and carries tokens between the connections of each allowed peer."""
 
     def __init__(
-        self, host: Host, protocol: str, check: CopyCheck, allow: Callable[[bytes], bool]
+        self, host: Libp2pHost, protocol: str, check: CopyCheck, allow: Callable[[bytes], bool]
     ) -> None:
         self._host = host
         self.protocol = protocol

@@ -6,20 +6,20 @@ from typing import Any
 
 import trio
 
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.relayed import dial
 from node.network.links.swarm import DialError, TurnedAway
 
 HEAD_START_SECONDS = 0.25
 
 
-async def dial_any(host: Host, peer: bytes, addresses: Sequence[str]) -> Any:
+async def dial_any(host: Libp2pHost, peer: bytes, addresses: Sequence[str]) -> Any:
     """Return the first connection to the peer, even an inbound one. Raises DialError."""
     return await _Race(host, peer, addresses).run()
 
 
 class _Race:
-    def __init__(self, host: Host, peer: bytes, addresses: Sequence[str]) -> None:
+    def __init__(self, host: Libp2pHost, peer: bytes, addresses: Sequence[str]) -> None:
         self._host = host
         self._peer = peer
         self._addresses = tuple(dict.fromkeys(addresses))

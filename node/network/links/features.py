@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.link import RESET_SECONDS_MAX
 from node.network.links.yamux import shield_for
 
@@ -20,7 +20,7 @@ ASK_AGAIN_SECONDS = 10.0
 class Features:
     """Announces and probes features. `prefix` begins the protocol ids of this network."""
 
-    def __init__(self, host: Host, prefix: str) -> None:
+    def __init__(self, host: Libp2pHost, prefix: str) -> None:
         self._host = host
         self._prefix = prefix
         self._cache: WeakKeyDictionary[Any, dict[str, tuple[bool, float]]] = WeakKeyDictionary()

@@ -30,7 +30,7 @@ from node.logger.lines import about
 from node.network.links.bans import VIOLATION
 from node.network.links.faults import Faults
 from node.network.links.gossip_control import clean
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.peer_ids import read_public_key
 from node.network.links.rate import RateLimit
 from node.network.links.yamux import shield_for
@@ -288,7 +288,7 @@ class Gossip:
     """
 
     def __init__(
-        self, host: Host, own_key: bytes, faults: Faults, allow: Callable[[bytes], bool]
+        self, host: Libp2pHost, own_key: bytes, faults: Faults, allow: Callable[[bytes], bool]
     ) -> None:
         self._own_key = own_key
         self.router = GuardedGossipSub(

@@ -1,7 +1,7 @@
 """The libp2p host of a node: one Ed25519 key, Noise, yamux, TCP or WebSocket. It listens and dials.
 
-`Host.run` keeps all of libp2p's services running and closes them in order. Nothing a remote peer
-does ends them: tasks that serve a peer are guarded, and handshakes are bounded in time.
+`Libp2pHost.run` keeps all of libp2p's services running and closes them in order. Nothing a remote
+peer does ends them: tasks that serve a peer are guarded, and handshakes are bounded in time.
 `node/network/links/swarm.py` decides who may connect.
 """
 
@@ -126,7 +126,7 @@ class _WebSocketListener(TCPListener):
         return tuple(address.encapsulate("/ws") for address in super().get_addrs())
 
 
-class Host:
+class Libp2pHost:
     """A libp2p host. Start `run` in a nursery, and wait for `has_started` before other calls."""
 
     def __init__(

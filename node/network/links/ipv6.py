@@ -10,7 +10,7 @@ from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from node.home.addresses import format_tcp_address
 from node.logger.lines import about
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.text.causes import name_cause
 
 logger = logging.getLogger("econode.links")
@@ -27,7 +27,7 @@ def list_ipv6_wildcards(listening: Sequence[str]) -> list[str]:
 
 
 async def serve_ipv6(
-    host: Host, *, task_status: trio.TaskStatus[list[str]] = trio.TASK_STATUS_IGNORED
+    host: Libp2pHost, *, task_status: trio.TaskStatus[list[str]] = trio.TASK_STATUS_IGNORED
 ) -> None:
     """Accept connections until cancelled. Reports the addresses listened on, if any."""
     wildcards = list_ipv6_wildcards(host.list_addresses())

@@ -13,12 +13,12 @@ from libp2p.stream_muxer.exceptions import MuxedStreamError
 
 from identity.keys import compute_peer_id
 from node.logger.lines import about
-from node.network.links.backlog import Backlog
+from node.network.links.backlog import FrameBacklog
 from node.network.links.circuit import is_circuit
 from node.network.links.dial_race import dial_any
 from node.network.links.framing import OutQueue
-from node.network.links.host import Host
-from node.network.links.rate import Pace, RateLimit
+from node.network.links.host import Libp2pHost
+from node.network.links.rate import RateLimit, RateLimiter
 from node.network.links.stream import BoundedStream
 from node.network.links.swarm import DialError, TurnedAway
 from node.network.links.yamux import shield_for
@@ -62,7 +62,7 @@ class LinkInfo:
     queued_bytes: int
 
 
-class Link:
+class PeerLink:
     """One peer's addresses, outgoing queue and counters. `keep` maintains its stream."""
 
     def __init__(
@@ -99,9 +99,9 @@ class Link:
         self._connection: Any = None  # the one our stream runs on
         self._idle_stream: BoundedStream | None = None
         """The stream, while its task has nothing to write."""
-        self._backlog: Backlog | None = None
+        self._backlog: FrameBacklog | None = None
         self._redial_limit = RateLimit(1 / EARLY_REDIAL_SECONDS, EARLY_REDIAL_BURST_MAX)
-        self._direct_dial_pace = Pace(
+        self._direct_dial_pace = RateLimiter(
             1 / EARLY_REDIAL_SECONDS, EARLY_REDIAL_SECONDS * EARLY_REDIAL_BURST_MAX
         )
 
@@ -184,7 +184,7 @@ class Link:
             self.queue.bytes,
         )
 
-    async def keep(self, host: Host, protocol: str, allow: Callable[[bytes], bool]) -> None:
+    async def keep(self, host: Libp2pHost, protocol: str, allow: Callable[[bytes], bool]) -> None:
         """Keep a stream open to the peer, and reopen it whenever it ends.
 
         A peer without known addresses is served only while it is connected and `allow` accepts it;
@@ -229,7 +229,7 @@ class Link:
         finally:
             self.drops += self.queue.clear()
 
-    async def _run_stream(self, host: Host, protocol: str, connection: Any) -> None:
+    async def _run_stream(self, host: Libp2pHost, protocol: str, connection: Any) -> None:
         stream = None
         self._was_turned_away = False
         try:
@@ -241,7 +241,7 @@ class Link:
                 compute_peer_id(self.peer),
                 extra=about("link_up", peer=compute_peer_id(self.peer)),
             )
-            self._connection, self._backlog = connection, Backlog(connection.muxed_conn)
+            self._connection, self._backlog = connection, FrameBacklog(connection.muxed_conn)
             self.last_error = ""
             self._streams_opened += 1
             self._on_change(True)
@@ -282,7 +282,7 @@ class Link:
                 with shield_for(RESET_SECONDS_MAX):
                     await stream.reset()
 
-    async def _retry_direct_dials(self, host: Host) -> None:
+    async def _retry_direct_dials(self, host: Libp2pHost) -> None:
         """Keep trying the peer's direct addresses while the link is relayed.
 
         A direct connection closes the relayed ones (`node/network/links/swarm.py`), which ends this
@@ -302,7 +302,7 @@ class Link:
             if host.get_direct(self.peer) is not None:  # reopen the stream directly, at once
                 self.poke()
 
-    async def _run_write_loop(self, host: Host, stream: Any) -> None:
+    async def _run_write_loop(self, host: Libp2pHost, stream: Any) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_end, stream, nursery.cancel_scope)
             if self._connection.muxed_conn.relay:

@@ -10,7 +10,7 @@ import trio
 
 from node.home.distance import Distance, find_distance, find_host_distance
 from node.logger.lines import about
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.punch import Place, ask_observed_address, read_place
 from node.network.links.wire import find_tcp
 
@@ -43,7 +43,7 @@ class ExternalAddressFinder:
 
     def __init__(
         self,
-        host: Host,
+        host: Libp2pHost,
         list_linked: Callable[[], Iterable[bytes]],
         is_member: Callable[[bytes], bool],
     ) -> None:
@@ -73,7 +73,7 @@ class ExternalAddressFinder:
             return classify_nat(
                 local, read_place(await ask_observed_address(self._host, connection))
             )
-        except Exception as error:  # as in `Host.dial`
+        except Exception as error:  # as in `Libp2pHost.dial`
             logger.debug("no answer about this node: %r", error, extra=about("reach_unknown"))
             return None
 

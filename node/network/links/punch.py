@@ -33,7 +33,7 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.ports import share_port
 from node.network.links.circuit import receive_message, send_message
-from node.network.links.host import DIAL_SECONDS_MAX, Host
+from node.network.links.host import DIAL_SECONDS_MAX, Libp2pHost
 from node.network.links.peer_ids import make_peer_id, read_public_key
 from node.network.links.swarm import DialError
 from node.network.links.wire import find_tcp
@@ -78,7 +78,7 @@ class Puncher:
     """
 
     def __init__(
-        self, host: Host, own: bytes, list_linked: Callable[[], Collection[bytes]]
+        self, host: Libp2pHost, own: bytes, list_linked: Callable[[], Collection[bytes]]
     ) -> None:
         self._host = host
         self._own_key = own
@@ -147,7 +147,7 @@ class Puncher:
             direct = await _connect(source, target)
             # In DCUtR, the peer that answers the request is the client of the handshake.
             await adopt_connection(self._host, peer, direct, target, is_client=bool(request_stream))
-        except Exception as error:  # as in `Host.dial`; the link stays on its relay
+        except Exception as error:  # as in `Libp2pHost.dial`; the link stays on its relay
             cause = name_cause(error)
             logger.debug(
                 "no direct way to %s: %s", name, cause, extra=about("not_punched", peer=name)
@@ -162,7 +162,7 @@ class Puncher:
 
 
 async def adopt_connection(
-    host: Host, peer: bytes, stream: trio.SocketStream, target: Place, *, is_client: bool
+    host: Libp2pHost, peer: bytes, stream: trio.SocketStream, target: Place, *, is_client: bool
 ) -> None:
     """Do the handshakes on a connection that both sides have opened. Raises many types."""
     raw = RawConnection(TrioTCPStream(stream), is_client)
@@ -182,7 +182,7 @@ async def adopt_connection(
         raise
 
 
-async def ask_observed_address(host: Host, connection: Any) -> bytes:
+async def ask_observed_address(host: Libp2pHost, connection: Any) -> bytes:
     """Ask a peer for the address from which it sees this connection come. Raises many types."""
     with trio.fail_after(AGREE_SECONDS_MAX):
         stream = await host.open_stream(connection, IDENTIFY_PROTOCOL)

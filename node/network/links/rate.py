@@ -27,7 +27,7 @@ class RateLimit:
         return True
 
 
-class Pace:
+class RateLimiter:
     """Limits a quantity (bytes, seconds of work) to a rate. Tasks that share a pace take turns."""
 
     def __init__(self, per_second: float, burst_seconds: float = 1.0) -> None:
@@ -51,7 +51,7 @@ class Pace:
         await trio.sleep_until(self._free_at)
 
 
-class Sharing:
+class SharedTimeBudget:
     """Lets several kinds of work share one time budget, although each has its own rate limit.
 
     While n kinds are at their limits, the work of each is charged n-fold, so that together they
@@ -68,18 +68,18 @@ class Sharing:
         return lambda: sum(check is is_used_up or check() for check in self._kinds)
 
 
-class Turnstile(Pace):
-    """A `Pace` that lets only one task pass in each iteration of the event loop.
+class Turnstile(RateLimiter):
+    """A `RateLimiter` that lets only one task pass in each iteration of the event loop.
 
     On a starved processor iterations are long, and many tasks in each would delay all others.
     """
 
     def __init__(
-        self, per_second: float, burst_seconds: float = 1.0, sharing: Sharing | None = None
+        self, per_second: float, burst_seconds: float = 1.0, sharing: SharedTimeBudget | None = None
     ) -> None:
         super().__init__(per_second, burst_seconds)
         self._lock = trio.Lock()
-        self._get_multiplier = (sharing or Sharing()).join(
+        self._get_multiplier = (sharing or SharedTimeBudget()).join(
             lambda: self._free_at >= trio.current_time()
         )
 

@@ -27,7 +27,7 @@ from node.home.distance import Distance, find_distance
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.network.links.circuit import is_circuit, receive_message, send_message, write_circuit
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.names import resolve
 from node.network.links.peer_ids import read_public_key
 from node.network.links.rate import RateLimit
@@ -115,7 +115,7 @@ class _Refusals:
         self._pauses[connection] = trio.current_time() + seconds, seconds
 
 
-class Reach:
+class Reachability:
     """Tests whether this node can be dialled, and reserves relays if it cannot.
 
     `list_members` gives the members that this node keeps links to, each with its address.
@@ -125,7 +125,7 @@ class Reach:
 
     def __init__(
         self,
-        host: Host,
+        host: Libp2pHost,
         list_members: Callable[[], dict[bytes, str]],
         list_own: Callable[[], Iterable[str]],
         list_linked: Callable[[], Iterable[bytes]] = tuple,

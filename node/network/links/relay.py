@@ -35,9 +35,9 @@ from node.home.addresses import format_tcp_address
 from node.home.config import RelaySection
 from node.logger.lines import about
 from node.network.links.circuit import STOP_PROTOCOL, receive_message, send_message
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.peer_ids import make_peer_id, read_public_key
-from node.network.links.rate import Pace
+from node.network.links.rate import RateLimiter
 from node.network.links.yamux import shield_for
 
 logger = logging.getLogger("econode.links")
@@ -98,7 +98,7 @@ class Relay:
 
     def __init__(
         self,
-        host: Host,
+        host: Libp2pHost,
         limits: RelayLimits,
         *,
         is_member: Callable[[bytes], bool],
@@ -114,7 +114,7 @@ class Relay:
         self._is_dialable = is_dialable
         self._reservations: dict[bytes, float] = {}  # when each reservation expires
         self._circuits: dict[_Circuit, None] = {}  # oldest first
-        self._bandwidth_limiters: WeakValueDictionary[bytes, Pace] = WeakValueDictionary()
+        self._bandwidth_limiters: WeakValueDictionary[bytes, RateLimiter] = WeakValueDictionary()
 
     async def serve(self, stream: Any) -> None:
         """Answer one request. For a circuit, this returns only when the circuit ends."""
@@ -250,7 +250,7 @@ class Relay:
                 ):
                     payer = sender if self._is_member(sender) else _GUESTS
                     pace = self._bandwidth_limiters.setdefault(
-                        payer, Pace(self._limits.bytes_per_s)
+                        payer, RateLimiter(self._limits.bytes_per_s)
                     )
                     nursery.start_soon(
                         _copy, reader.muxed_stream, writer.muxed_stream, pace, nursery.cancel_scope
@@ -288,7 +288,7 @@ def _describe(peer: bytes, stream: Any) -> PeerId:
     return PeerId(id=make_peer_id(peer).to_bytes(), addrs=addresses)
 
 
-async def _copy(source: Any, sink: Any, pace: Pace, scope: trio.CancelScope) -> None:
+async def _copy(source: Any, sink: Any, pace: RateLimiter, scope: trio.CancelScope) -> None:
     """Copy bytes from `source` to `sink`. When either ends, end the whole circuit."""
     try:
         while True:

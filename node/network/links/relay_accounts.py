@@ -12,7 +12,7 @@ from typing import Any
 import trio
 from libp2p.io.utils import read_exactly
 
-from node.network.links.host import HANDSHAKE_SECONDS_MAX, Host
+from node.network.links.host import HANDSHAKE_SECONDS_MAX, Libp2pHost
 from node.network.links.peer_ids import read_public_key
 from node.network.links.swarm import DialError
 from node.network.links.yamux import shield_for
@@ -37,7 +37,7 @@ class AccountList:
     keys: tuple[bytes, ...]
 
 
-async def send_accounts(host: Host, to_relay: Any, accounts: AccountList) -> None:
+async def send_accounts(host: Libp2pHost, to_relay: Any, accounts: AccountList) -> None:
     """Replace the list that a relay has from this founder. Raises DialError."""
     if (size := len(accounts.genesis)) > _PART_BYTES:
         raise DialError(f"the genesis has {size} bytes, and a relay reads at most {_PART_BYTES}")
@@ -48,7 +48,7 @@ async def send_accounts(host: Host, to_relay: Any, accounts: AccountList) -> Non
             for part in (accounts.genesis, b"".join(accounts.keys)):
                 await stream.write(len(part).to_bytes(_LENGTH_BYTES) + part)
             answer = await stream.read(1)
-    except Exception as error:  # as in `Host.dial`
+    except Exception as error:  # as in `Libp2pHost.dial`
         raise DialError(name_cause(error)) from error
     finally:
         if stream is not None:

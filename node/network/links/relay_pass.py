@@ -11,7 +11,7 @@ from typing import Any
 import trio
 from libp2p.io.utils import read_exactly
 
-from node.network.links.host import HANDSHAKE_SECONDS_MAX, Host
+from node.network.links.host import HANDSHAKE_SECONDS_MAX, Libp2pHost
 from node.network.links.peer_ids import read_public_key
 from node.network.links.yamux import shield_for
 from protocols.bounded import put_newest
@@ -24,7 +24,7 @@ _REFUSED = b"\0"
 _RESET_SECONDS = 1.0
 
 
-async def show_pass(host: Host, to_relay: Any) -> bool:
+async def show_pass(host: Libp2pHost, to_relay: Any) -> bool:
     """Send this node's pass, and return whether the relay accepts it. Raises stream errors."""
     own_key = read_public_key(host.libp2p.get_id())
     relay = read_public_key(to_relay.muxed_conn.peer_id)

@@ -6,7 +6,7 @@ import trio
 
 from identity.keys import PrivateKey
 from node.network.links.circuit import HOP_PROTOCOL
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.ipv6 import serve_ipv6
 from node.network.links.relay import Relay, RelayLimits
 from node.network.links.relay_accounts import ACCOUNTS_PROTOCOL, ListedAccounts
@@ -28,7 +28,7 @@ async def serve_relay(
     def is_served(peer: bytes) -> bool:
         return passes.has_pass(peer) or listed.is_account(peer)
 
-    host = Host(
+    host = Libp2pHost(
         key.seed,
         is_reserved=lambda _: False,
         on_inbound=lambda _: None,

@@ -21,7 +21,7 @@ from node.network.links.circuit import (
     send_message,
     write_circuit,
 )
-from node.network.links.host import DIAL_SECONDS_MAX, Host
+from node.network.links.host import DIAL_SECONDS_MAX, Libp2pHost
 from node.network.links.peer_ids import make_peer_id, read_public_key
 from node.network.links.relay_pass import show_pass
 from node.network.links.swarm import DialError
@@ -32,9 +32,9 @@ RENEW_SECONDS_MAX = 600.0
 
 
 async def dial(
-    host: Host, peer: bytes, address: str, on_handshake: Callable[[], None] = lambda: None
+    host: Libp2pHost, peer: bytes, address: str, on_handshake: Callable[[], None] = lambda: None
 ) -> Any:
-    """Like `Host.dial`, but the address may lead through a relay. Raises DialError."""
+    """Like `Libp2pHost.dial`, but the address may lead through a relay. Raises DialError."""
     try:
         circuit = read_circuit(address)
     except ValueError as error:
@@ -50,14 +50,14 @@ async def dial(
         with trio.fail_after(DIAL_SECONDS_MAX):
             raw = wrap(stream, address, _read_observed_address(answer.peer), is_initiator=True)
             connection = await host.swarm.upgrade_outbound_raw_conn(raw, make_peer_id(peer))
-    except Exception as error:  # as in `Host.dial`
+    except Exception as error:  # as in `Libp2pHost.dial`
         await stream.reset()
         raise DialError(f"{address}: {name_cause(error)}") from error
     await stream.remove()  # or the connection to the relay would list the stream until it closes
     return connection
 
 
-async def reserve(host: Host, to_relay: Any) -> float:
+async def reserve(host: Libp2pHost, to_relay: Any) -> float:
     """Make a reservation at a relay; returns the seconds until its renewal. Raises DialError."""
     stream, answer = await _request_from_relay(
         host, to_relay, HopMessage(type=HopMessage.RESERVE), "no place"
@@ -73,7 +73,7 @@ def compute_renewal_delay(left_s: float) -> float:
     return min(max(left_s / 2, RENEW_SECONDS_MIN), RENEW_SECONDS_MAX)
 
 
-async def accept(host: Host, stream: Any) -> None:
+async def accept(host: Libp2pHost, stream: Any) -> None:
     """Serve the connection that a relay forwards on `stream`, until it ends.
 
     The peer is identified by the handshake; the relay is not trusted for that.
@@ -91,7 +91,7 @@ async def accept(host: Host, stream: Any) -> None:
 
 
 async def _request_from_relay(
-    host: Host, to_relay: Any, message: HopMessage, error_prefix: str
+    host: Libp2pHost, to_relay: Any, message: HopMessage, error_prefix: str
 ) -> tuple[Any, HopMessage]:
     """Send a request to a relay; returns the stream and the response. Raises DialError."""
     stream = None
@@ -107,14 +107,14 @@ async def _request_from_relay(
                 answer = await receive_message(stream, HopMessage)
         if answer.type != HopMessage.STATUS or answer.status != Status.OK:
             raise DialError(f"the relay refused the connection: {Status.Name(answer.status)}")
-    except Exception as error:  # as in `Host.dial`
+    except Exception as error:  # as in `Libp2pHost.dial`
         if stream is not None:
             await stream.reset()
         raise DialError(f"{error_prefix}: {name_cause(error)}") from error
     return stream, answer
 
 
-async def _try_pass(host: Host, to_relay: Any) -> bool:
+async def _try_pass(host: Libp2pHost, to_relay: Any) -> bool:
     try:
         is_served = await show_pass(host, to_relay)
     except DialError:  # an ordinary node, which relays only for accounts

@@ -20,7 +20,7 @@ from node.home.distance import Distance, find_host_distance, find_internet_hosts
 from node.home.interfaces import list_hosts
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.punch import adopt_connection, connect_from
 from node.text.causes import name_cause
 from protocols.network.rendezvous import derive_port
@@ -47,7 +47,9 @@ class _Route(NamedTuple):
 class Rendezvous:
     """Seeks a direct connection to the peers of `list_dialled`, and to those in `partners`."""
 
-    def __init__(self, host: Host, own_key: bytes, list_dialled: Callable[[], Addresses]) -> None:
+    def __init__(
+        self, host: Libp2pHost, own_key: bytes, list_dialled: Callable[[], Addresses]
+    ) -> None:
         self._host = host
         self._own_key = own_key
         self._list_dialled = list_dialled
@@ -93,7 +95,7 @@ class Rendezvous:
                     if self._needs_connection(route.peer):
                         await self._connect_once(route)
                     pause_s = _SHORTEST_PAUSE_SECONDS
-                except Exception as error:  # as in `Host.dial`
+                except Exception as error:  # as in `Libp2pHost.dial`
                     logger.debug(
                         "no direct way to %s: %s",
                         name,

@@ -24,7 +24,7 @@ from node.network.links.bulk_gate import BulkGate
 from node.network.links.faults import Faults
 from node.network.links.features import ASK_AGAIN_SECONDS
 from node.network.links.framing import FrameSplitter, FrameViolation
-from node.network.links.host import STREAM_OPEN_SECONDS_MAX, Host
+from node.network.links.host import STREAM_OPEN_SECONDS_MAX, Libp2pHost
 from node.network.links.peer_ids import read_public_key
 from node.network.links.speed import BULK_BYTES
 from node.network.links.wire import READ_BYTES, measure_rate
@@ -76,7 +76,7 @@ class SideStreams:
 
     def __init__(
         self,
-        host: Host,
+        host: Libp2pHost,
         protocol: str,
         allow: Callable[[bytes], bool],
         faults: Faults,

@@ -35,7 +35,7 @@ class _Sample(NamedTuple):
     wire_bytes: int
 
 
-class Speed:
+class LinkSpeed:
     """One connection's speed. Rates are in bytes a second, and 0 while they are unknown."""
 
     def __init__(self) -> None:

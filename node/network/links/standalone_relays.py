@@ -6,7 +6,7 @@ from typing import Any
 import trio
 
 from node.network.links.circuit import write_circuit
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.link import compute_retry
 from node.network.links.relay_accounts import AccountList, send_accounts
 from node.network.links.relayed import reserve
@@ -19,7 +19,7 @@ _BACKOFF_STEPS_AFTER_SUCCESS = 3
 class StandaloneRelays:
     """Dials each configured relay, and renews this node's reservation there."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Libp2pHost) -> None:
         self._host = host
         self._changed = trio.Event()
         self._connections: dict[bytes, Any] = {}

@@ -28,7 +28,7 @@ from node.logger.lines import about
 from node.network.links.accounts import AccountConnections
 from node.network.links.libp2p_shims import NoAutoConnector
 from node.network.links.peer_ids import read_public_key
-from node.network.links.rate import Pace, Sharing, Turnstile
+from node.network.links.rate import RateLimiter, SharedTimeBudget, Turnstile
 from node.network.links.turns import OTHERS_BURST_SECONDS, OTHERS_SHARE
 from node.network.links.websocket import WebSocketStream
 
@@ -85,7 +85,7 @@ class GuardedSwarm(Swarm):
         self._is_account = is_account
         self._on_inbound = on_inbound
         self._on_violation = on_violation
-        self.sharing = Sharing()
+        self.sharing = SharedTimeBudget()
         shares = (OTHERS_SHARE, STRANGERS_SHARE, OTHERS_SHARE)
         limiters = [
             Turnstile(share, OTHERS_BURST_SECONDS / share, self.sharing) for share in shares
@@ -191,7 +191,7 @@ class GuardedSwarm(Swarm):
             self._on_inbound(key)
         return connection
 
-    def _find_pace(self, key: bytes) -> Pace | None:
+    def _find_pace(self, key: bytes) -> RateLimiter | None:
         """The rate limiter for reading from this peer; None for members, which are not limited."""
         if self._is_reserved(key):
             return None

@@ -34,18 +34,18 @@ from node.network.links.framing import (
     cut_frames,
 )
 from node.network.links.gossip import Gossip, GossipMessage
-from node.network.links.host import Host, ListenError
+from node.network.links.host import Libp2pHost, ListenError
 from node.network.links.ipv6 import serve_ipv6
-from node.network.links.link import RESET_SECONDS_MAX, Link, LinkInfo
+from node.network.links.link import RESET_SECONDS_MAX, LinkInfo, PeerLink
 from node.network.links.observed import ExternalAddressFinder
 from node.network.links.peer_ids import make_peer_id, read_public_key
 from node.network.links.punch import PUNCH_PROTOCOL, Puncher
-from node.network.links.reach import ASK_PROTOCOL, Reach
+from node.network.links.reach import ASK_PROTOCOL, Reachability
 from node.network.links.relay import Relay, RelayLimits
 from node.network.links.relayed import dial
 from node.network.links.rendezvous import Rendezvous
 from node.network.links.side_streams import OnFrame, SideStreams
-from node.network.links.turns import Turns, fits
+from node.network.links.turns import PeerTurns, fits
 from node.network.links.yamux import BYTE_SECONDS, shield_for
 from protocols.network import copies
 
@@ -112,7 +112,7 @@ class Transport:
 
     _admits_strangers = False
     _has_new_frames = False
-    reach: Reach
+    reach: Reachability
     adds_ipv6 = False
     """Whether listening on all IPv4 addresses includes IPv6. Set it before `run`."""
     ipv6_addresses: Sequence[str] = ()
@@ -147,13 +147,13 @@ class Transport:
         self._is_member_key = is_member
         self.public_key = PrivateKey(seed).public
         self.protocol = f"/econode/1/{network_id.hex()[:16]}/frames"
-        self._links: dict[bytes, Link] = {}
-        self._unflushed: dict[bytes, Link] | None = None
+        self._links: dict[bytes, PeerLink] = {}
+        self._unflushed: dict[bytes, PeerLink] | None = None
         self._readers: dict[bytes, trio.CancelScope] = {}
         self._non_member_bytes = 0  # upper estimate of the bytes queued for non-members
         self._bans = Bans()
         self.faults = Faults()
-        self._host = Host(
+        self._host = Libp2pHost(
             seed,
             is_reserved=lambda peer: self.is_member(peer) or peer in self.reach.standalone.wanted,
             on_inbound=self._on_connected,
@@ -164,11 +164,13 @@ class Transport:
             network_id=network_id,
         )
         self.sharing = self._host.swarm.sharing  # the time budget of non-members
-        self.inbound: Turns[Inbound] = Turns(
+        self.inbound: PeerTurns[Inbound] = PeerTurns(
             self.is_member, inbound_frames_max, INBOUND_BYTES_MAX, sharing=self.sharing
         )
         list_own = list_own or self._host.list_addresses
-        self.reach = Reach(self._host, self._list_members, list_own, self.list_connected, allow)
+        self.reach = Reachability(
+            self._host, self._list_members, list_own, self.list_connected, allow
+        )
         self._relay = relay_limits and Relay(
             self._host,
             relay_limits,
@@ -182,7 +184,7 @@ class Transport:
         self._nursery: trio.Nursery | None = None
         self.on_link: OnLink = lambda _peer, _is_up: None
         self.on_refused: Callable[[bytes], None] = lambda _peer: None
-        """The callbacks of each `Link`, called with its peer; they must not block."""
+        """The callbacks of each `PeerLink`, called with its peer; they must not block."""
         self.on_frames: Callable[[], None] = self.inbound.wake
         """Called by the reading task, to wake the consumer of frames that it put into `inbound`."""
         self.guests: frozenset[bytes] = frozenset()
@@ -417,7 +419,7 @@ class Transport:
 
         Bytes that a socket does not take are left to its link's task. The block must not wait.
         """
-        links: dict[bytes, Link] = {}
+        links: dict[bytes, PeerLink] = {}
         self._unflushed = links
         try:
             yield
@@ -426,7 +428,7 @@ class Transport:
             for link in links.values():
                 link.flush()
 
-    def _reserve_bytes(self, link: Link, size: int) -> bool:
+    def _reserve_bytes(self, link: PeerLink, size: int) -> bool:
         """Reserve `size` bytes of the queue space that all non-members share; False if it is full.
 
         The queues are summed up only when the running estimate leaves no room. Otherwise sending a
@@ -447,7 +449,7 @@ class Transport:
         infos = {link.peer: link.describe() for link in self._links.values()}
         for peer, end in self._bans.list_out().items():
             if isinstance(peer, bytes) and (peer in infos or self._allow(peer)):
-                info = infos.get(peer) or Link(peer).describe()
+                info = infos.get(peer) or PeerLink(peer).describe()
                 infos[peer] = replace(info, last_error=f"kept out until {end}: too many faults")
         return list(infos.values())
 
@@ -540,8 +542,8 @@ class Transport:
             return True
         return self._bans.is_out(address) and not (self.is_member(peer) or self._allow(peer))
 
-    def _make_link(self, peer: bytes) -> Link:
-        return Link(
+    def _make_link(self, peer: bytes) -> PeerLink:
+        return PeerLink(
             peer,
             lambda is_up: self.on_link(peer, is_up),
             lambda: self.on_refused(peer),
@@ -549,12 +551,12 @@ class Transport:
             is_awaited=lambda: peer in self.awaited,
         )
 
-    def _start(self, link: Link) -> None:
+    def _start(self, link: PeerLink) -> None:
         if self._nursery is not None and not link.is_running:
             link.is_running = True
             self._nursery.start_soon(self._run_link, link)
 
-    async def _run_link(self, link: Link) -> None:
+    async def _run_link(self, link: PeerLink) -> None:
         try:
             await link.keep(self._host, self.protocol, self._may_link)
         finally:

@@ -13,7 +13,7 @@ from typing import Self
 
 import trio
 
-from node.network.links.rate import Sharing
+from node.network.links.rate import SharedTimeBudget
 from protocols.bounded import put_newest
 
 OTHERS_SHARE = 0.25
@@ -97,7 +97,7 @@ class _Lane[T]:
         put_newest(self._used_seconds, peer, used_seconds, KNOWN_MAX)
 
 
-class Turns[T]:
+class PeerTurns[T]:
     """Items of peers in a fair order. One task receives them, and says with `charge` what each
     cost."""
 
@@ -107,7 +107,7 @@ class Turns[T]:
         count_max: int,
         bytes_max: int,
         read_seconds: Callable[[], float] = trio.current_time,
-        sharing: Sharing | None = None,
+        sharing: SharedTimeBudget | None = None,
     ) -> None:
         """Members may queue `count_max` items and `bytes_max` bytes in all. Non-members together
         may queue `count_max` items, too, but only OTHERS_SHARE of `bytes_max`.
@@ -119,7 +119,9 @@ class Turns[T]:
         self._fast_queue_max = min(FIRST_MAX, count_max // 4)
         self._credit_seconds = OTHERS_BURST_SECONDS
         self._refilled_at = -math.inf
-        self._get_multiplier = (sharing or Sharing()).join(lambda: self._compute_pause() > 0)
+        self._get_multiplier = (sharing or SharedTimeBudget()).join(
+            lambda: self._compute_pause() > 0
+        )
         self._fast_queue: deque[T] = deque()
         """The fast queue: members' small items that arrived while both lanes were empty."""
         self._wakeup = trio.Event()

@@ -16,7 +16,7 @@ from libp2p.io.exceptions import ConnectionClosedError
 from wsproto import ConnectionType, WSConnection, events
 from wsproto.utilities import ProtocolError
 
-from node.network.links.rate import Pace
+from node.network.links.rate import RateLimiter
 
 HEAD_BYTES_MAX = 8 * 1024
 """The most that is read until the HTTP request or response is complete."""
@@ -154,7 +154,7 @@ class WebSocketStream(ReadWriteCloser):
         self.stream = stream
         self.tls = tls
         self.framing = Framing(host)
-        self.pace: Pace | None = None
+        self.pace: RateLimiter | None = None
         self.has_spoken = False  # whether the peer has sent any bytes
         self._transport = tls or stream
         self._received = bytearray()

@@ -23,7 +23,7 @@ import trio
 from libp2p.io.exceptions import ConnectionClosedError
 
 from node.network.links.circuit import RelayedStream
-from node.network.links.rate import Pace
+from node.network.links.rate import RateLimiter
 from node.network.links.slow_start import postpone_cubic, resume_cubic
 from node.network.links.speed import BULK_BYTES, read_delivery_rate
 from node.network.links.websocket import WebSocketStream
@@ -46,10 +46,10 @@ _NONCE = struct.Struct("<4xQ")
 """The nonce of ChaCha20-Poly1305 in Noise: the number of the message."""
 
 
-class Wire(Protocol):
+class DecryptedStream(Protocol):
     """A connection's decrypted byte stream. One task reads; several may write, one at a time."""
 
-    async def read(self, pace: Pace | None = None) -> bytes:
+    async def read(self, pace: RateLimiter | None = None) -> bytes:
         """Wait for data and return it decrypted. Raises the error that ended the connection.
 
         `pace` limits the peer's share of the processor. With it, a call reads only one large
@@ -64,7 +64,7 @@ class Wire(Protocol):
         """Write all of `rest`. If this is cancelled, the connection is of no use any more."""
 
 
-def open_wire(secured: Any) -> Wire:
+def open_wire(secured: Any) -> DecryptedStream:
     """The wire of a connection whose handshake is done. Nobody else may read or write it then."""
     wants_library = os.environ.get(LIBRARY_VARIABLE, "0") not in ("", "0")
     transport = find_tcp(secured)
@@ -108,7 +108,7 @@ class LibraryWire:
     def __init__(self, secured: Any) -> None:
         self._secured = secured
 
-    async def read(self, pace: Pace | None = None) -> bytes:
+    async def read(self, pace: RateLimiter | None = None) -> bytes:
         data: bytes = await self._secured.read(None)
         return data
 
@@ -149,7 +149,7 @@ class DirectWire:
         )
         tcp._received.clear()
 
-    async def read(self, pace: Pace | None = None) -> bytes:
+    async def read(self, pace: RateLimiter | None = None) -> bytes:
         data = self._handshake_leftover
         self._handshake_leftover = b""
         while not data:
@@ -159,7 +159,7 @@ class DirectWire:
                 break
         return data
 
-    def read_now(self, pace: Pace | None = None) -> bytes:
+    def read_now(self, pace: RateLimiter | None = None) -> bytes:
         """Like `read`, but returns b"" instead of waiting. Call `read` once before, because only
         that returns the data left over from the handshake.
         """

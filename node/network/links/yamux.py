@@ -51,8 +51,8 @@ from node.logger.lines import about
 from node.machine.beat import find_beat
 from node.network.links.activity import Activity
 from node.network.links.poller import Polled
-from node.network.links.rate import Pace, RateLimit
-from node.network.links.speed import Speed
+from node.network.links.rate import RateLimit, RateLimiter
+from node.network.links.speed import LinkSpeed
 from node.network.links.stream import HEADER, BoundedStream
 from node.network.links.wire import DirectWire, cut, find_relay, open_wire
 
@@ -120,7 +120,7 @@ class BoundedYamux(Yamux):
         self.new_stream_send_channel = send
         self.new_stream_receive_channel = receive
         self._wire = open_wire(secured_conn)
-        self.speed = Speed()
+        self.speed = LinkSpeed()
         self.dialled = ""
         """The address at which this node dialled the peer; empty if it did not."""
         self.relay = find_relay(secured_conn)
@@ -132,7 +132,7 @@ class BoundedYamux(Yamux):
         """The last time at which the connection rested, and the peer owed no sign of life."""
         self._probed_at = -math.inf
         self.ended_because = ""
-        self.find_pace: Callable[[], Pace | None] = lambda: None
+        self.find_pace: Callable[[], RateLimiter | None] = lambda: None
         """Returns the rate limiter for reading from this peer; None for a member."""
         self.on_violation: Callable[[str], None] = lambda _reason: None
         """Called with the reason when the peer breaks the protocol, before the connection ends."""
@@ -213,7 +213,9 @@ class BoundedYamux(Yamux):
             self._parse(buffer)
             self.last_heard = now
 
-    async def _wait_while_idle(self, wire: DirectWire, buffer: bytearray, pace: Pace) -> None:
+    async def _wait_while_idle(
+        self, wire: DirectWire, buffer: bytearray, pace: RateLimiter
+    ) -> None:
         """Let the shared poller answer an idle peer's pings; return when other data arrives."""
 
         def read(now: float) -> None:
@@ -249,7 +251,7 @@ class BoundedYamux(Yamux):
                 return True
         return False
 
-    async def _parse_in_turns(self, buffer: bytearray, pace: Pace) -> None:
+    async def _parse_in_turns(self, buffer: bytearray, pace: RateLimiter) -> None:
         """Parse a non-member's frames in portions, each of which waits for the rate limiter `pace`.
 
         The wait comes before the parsing, or all idle peers could be served at the same moment.

@@ -20,7 +20,7 @@ _IP_MULTICAST_ALL = 49
 """A socket option of Linux that Python has no constant for."""
 
 
-class Group:
+class MulticastGroup:
     """A socket that has joined the mDNS multicast group on the interfaces `places`.
 
     Use it in a `with` block, which closes it. The constructor raises OSError.
@@ -43,7 +43,7 @@ class Group:
             raise
         self._socket = trio.socket.from_stdlib_socket(raw_socket)
 
-    def __enter__(self) -> Group:
+    def __enter__(self) -> MulticastGroup:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -18,7 +18,7 @@ from identity.errors import InvalidBytes
 from identity.keys import PrivateKey, compute_peer_id
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.network.nearby.group import Group
+from node.network.nearby.group import MulticastGroup
 from node.network.nearby.packets import KEEP_SECONDS, is_question, list_statements, write_answer
 from node.network.nearby.places import is_near, list_own_addresses, list_places
 from protocols.genesis import Genesis
@@ -92,7 +92,7 @@ class Neighbours:
 
     async def _announce_and_listen(self) -> None:
         try:
-            group = Group(set(self._own_addresses.values()))
+            group = MulticastGroup(set(self._own_addresses.values()))
         except OSError as error:
             logger.warning(
                 "this node cannot use multicast, so it will not find members whose address on the"
@@ -121,7 +121,7 @@ class Neighbours:
         statement = sign_presence(self._key, presence)
         return write_answer(self._key.public.hex()[:32], statement, addresses)
 
-    async def _listen(self, group: Group) -> None:
+    async def _listen(self, group: MulticastGroup) -> None:
         while True:
             packet = DNSIncoming(await group.hear())
             if is_question(packet):

@@ -6,7 +6,7 @@ import trio
 from zeroconf import DNSIncoming
 
 from identity.errors import InvalidBytes
-from node.network.nearby.group import Group
+from node.network.nearby.group import MulticastGroup
 from node.network.nearby.packets import list_statements, write_question
 from node.network.nearby.places import is_near, list_places
 from protocols.network.presence import Presence, read_presence
@@ -35,7 +35,7 @@ async def find_nodes() -> dict[bytes, Presence]:
                     if any(is_near(address, interfaces) for address in presence.addresses):
                         nodes[peer] = presence
 
-    with Group(interfaces) as group, trio.move_on_after(SEARCH_SECONDS):
+    with MulticastGroup(interfaces) as group, trio.move_on_after(SEARCH_SECONDS):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(listen)
             while True:

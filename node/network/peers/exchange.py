@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 import trio
 
 from node.network.links.address_book import AddressBook
-from node.network.links.rate import Pace
+from node.network.links.rate import RateLimiter
 from node.network.links.transport import Transport
 from protocols.network.addresses import FEATURE, RECORD_BYTES_MAX
 
@@ -40,7 +40,7 @@ class _Progress:
     pause_s: float = PAUSE_SECONDS_MIN
 
 
-class Exchange:
+class AddressExchange:
     """Sends and receives address records. The caller runs `streams.run`, and calls `send`
     periodically."""
 
@@ -48,7 +48,7 @@ class Exchange:
         self._transport = transport
         self._book = book
         self._progress: WeakKeyDictionary[Any, _Progress] = WeakKeyDictionary()
-        self._pace = Pace(VERIFIED_PER_SECOND_MAX)
+        self._pace = RateLimiter(VERIFIED_PER_SECOND_MAX)
         self.streams = transport.open_side(
             FEATURE, RECORD_BYTES_MAX, self._on_record, self._on_stream_ended
         )

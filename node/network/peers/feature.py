@@ -6,16 +6,16 @@ from node.feature import Feature
 from node.home import contacts
 from node.network.peers import files
 from node.network.peers.files import PeerFiles
-from node.network.peers.finder import Finder
+from node.network.peers.finder import PeerFinder
 from node.network.peers.newcomers import Newcomers
-from node.network.peers.presence import Presence
-from node.network.peers.publisher import Publisher
+from node.network.peers.presence import PeerPresence
+from node.network.peers.publisher import AddressPublisher
 from node.network.peers.relays import RelayChoice
 from node.services import agreed_prices, readers
 
 FEATURE = Feature(
     per_node=(
-        *(PeerFiles, RelayChoice, Publisher, Finder, Presence, Newcomers),
+        *(PeerFiles, RelayChoice, AddressPublisher, PeerFinder, PeerPresence, Newcomers),
         *(readers.Readers, agreed_prices.AgreedPrices),
     ),
     files={

@@ -12,10 +12,10 @@ from itertools import islice
 
 import trio
 
-from node.ledger.light.following import Following
+from node.ledger.light.following import LightFollowing
 from node.machine.beat import await_beat
 from node.network.peers.dialler import Dialler
-from node.network.peers.exchange import Exchange
+from node.network.peers.exchange import AddressExchange
 from node.place import NodeContext
 
 POLL_SECONDS = 1.0
@@ -31,14 +31,14 @@ CATCH_UP_PEERS_MAX = 4
 CONFIRM_SECONDS = 5.0
 
 
-class Finder:
+class PeerFinder:
     """Exchanges addresses with peers, dials reachable nodes, and chooses the peers from which to
     fetch the ledger when too few known members are connected.
     """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._exchange = Exchange(node.transport, node.addresses)
+        self._exchange = AddressExchange(node.transport, node.addresses)
         self._dialler = Dialler(node.transport.connect)
 
     async def run(self) -> None:
@@ -147,7 +147,7 @@ class Finder:
         ahead.sort(key=lambda peer: peer not in node.contacts)
         return frozenset(ahead[:CATCH_UP_PEERS_MAX])
 
-    async def _confirm_reachable_peers(self, light: Following) -> None:
+    async def _confirm_reachable_peers(self, light: LightFollowing) -> None:
         """While a light node has too few connections, ask members whether a reachable node has an
         account, so that it may be dialled. A light node holds no list of accounts itself.
         """

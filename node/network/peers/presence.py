@@ -24,7 +24,7 @@ _PEERS_PER_INTERVAL = 8
 _RESENDS_MAX = 3
 
 
-class Presence:
+class PeerPresence:
     def __init__(self, node: NodeContext) -> None:
         self._transport = node.transport
         self._received: WeakKeyDictionary[Any, bytes] = WeakKeyDictionary()

@@ -13,7 +13,7 @@ RENEW_MS = 86_400_000
 """An unchanged record is signed again after this time, so that peers do not take it for stale."""
 
 
-class Publisher:
+class AddressPublisher:
     """Puts the node's own record into its address book, from where it is passed on."""
 
     def __init__(self, node: NodeContext) -> None:

@@ -6,7 +6,7 @@ from functools import partial
 import trio
 
 from identity.errors import EconodeError
-from node.network.replication.blob_store import BlobStore, Writer, finish_all
+from node.network.replication.blob_store import BlobStore, BlobWriter, finish_all
 
 SMALL_BYTES = 16 * 1024
 TOGETHER_MAX = 16
@@ -40,16 +40,16 @@ class AsyncBlobStore:
     async def read(self, digest: bytes, offset: int, size: int) -> bytes:
         return await _offload_if_large(size, partial(self.store.read, digest, offset, size))
 
-    async def begin(self, digest: bytes, size: int) -> Writer:
+    async def begin(self, digest: bytes, size: int) -> BlobWriter:
         return await _offload_if_large(size, partial(self.store.begin, digest, size))
 
-    async def write(self, writer: Writer, offset: int, data: bytes) -> None:
+    async def write(self, writer: BlobWriter, offset: int, data: bytes) -> None:
         await _offload_if_large(writer.size, partial(writer.write, offset, data))
 
-    async def finish(self, writer: Writer, *, pin: bool = False) -> None:
+    async def finish(self, writer: BlobWriter, *, pin: bool = False) -> None:
         await self._run_syncing(writer.size, partial(writer.finish, pin=pin))
 
-    async def finish_all(self, writers: Sequence[Writer]) -> dict[Writer, EconodeError]:
+    async def finish_all(self, writers: Sequence[BlobWriter]) -> dict[BlobWriter, EconodeError]:
         return await self._run_syncing(
             max(writer.size for writer in writers), partial(finish_all, writers)
         )

@@ -7,12 +7,12 @@ from crdt.facts import OutputHeld, TaskEnded, TaskOpened
 from node.ledger.reader import LedgerReader
 from node.network.replication.blob_store import BlobAbsent, BlobStore
 from protocols.ledger.state import EconomyState
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 
 PAGE_ROWS = 500
 
 
-class Keeper:
+class BlobPinner:
     """Listens to a committee's executed batches, and pins the blobs of its open tasks.
 
     Pins live in memory: they are set again from the state when the node starts. An input that
@@ -28,7 +28,7 @@ class Keeper:
         """By task: its pinned input, and the outputs that wait for judges or the buyer."""
         self._pin_all()
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(TaskOpened, OutputHeld, TaskEnded):
             match fact:
                 case TaskOpened():

@@ -73,7 +73,7 @@ class _Entry:
     used_s: float  # the time of last use, also stored as the file's mtime
 
 
-class Writer:
+class BlobWriter:
     """One blob that is being written. Chunks may come in any order. `finish` or `abort` ends it.
 
     As a context manager it aborts unless finished. One thread at a time.
@@ -177,14 +177,16 @@ class Writer:
         self.abort()
 
 
-def finish_all(writers: Sequence[Writer], *, pin: bool = False) -> dict[Writer, EconodeError]:
-    """`Writer.finish` for several writers of one store. Returns the error of each that failed.
+def finish_all(
+    writers: Sequence[BlobWriter], *, pin: bool = False
+) -> dict[BlobWriter, EconodeError]:
+    """`BlobWriter.finish` for several writers of one store. Returns the error of each that failed.
 
     Each step is done for all writers before the next, so that the disk writes them together.
     """
-    failed: dict[Writer, EconodeError] = {}
+    failed: dict[BlobWriter, EconodeError] = {}
 
-    def run_step(step: Callable[[Writer], None]) -> None:
+    def run_step(step: Callable[[BlobWriter], None]) -> None:
         for writer in (other for other in writers if other not in failed):
             try:
                 with writer._disk_errors():
@@ -192,19 +194,19 @@ def finish_all(writers: Sequence[Writer], *, pin: bool = False) -> dict[Writer, 
             except (BlobError, BlobCorrupt, StoreFull) as error:
                 failed[writer] = error
 
-    def sync_new_folders(writer: Writer) -> None:
+    def sync_new_folders(writer: BlobWriter) -> None:
         synced = writer._store._synced_folders
         if writer.digest[0] not in synced:
             sync_path(writer._store._folder)
             synced.update(other.digest[0] for other in writers if other not in failed)
 
-    run_step(Writer._verify)
+    run_step(BlobWriter._verify)
     if len(writers) > 1:
-        run_step(Writer._start_sync)
-    run_step(Writer._sync)
+        run_step(BlobWriter._start_sync)
+    run_step(BlobWriter._sync)
     run_step(sync_new_folders)
     run_step(lambda writer: writer._store._commit(writer, pin))
-    run_step(Writer._close)
+    run_step(BlobWriter._close)
     return failed
 
 
@@ -230,7 +232,7 @@ class BlobStore:
         self._pins: dict[bytes, int] = {}
         """Pin counts by digest, including those of blobs that were lost after pinning."""
         self._stored_bytes = self._evictable_bytes = self._reserved_bytes = 0
-        self._writers: set[Writer] = set()
+        self._writers: set[BlobWriter] = set()
         self._synced_folders: set[int] = set()  # each by the first byte of its digests
         (folder / _PARTIAL).mkdir(mode=0o700, parents=True, exist_ok=True)
         for leftover in (folder / _PARTIAL).iterdir():
@@ -338,7 +340,7 @@ class BlobStore:
                 raise error
         return digests
 
-    def begin(self, digest: bytes, size: int) -> Writer:
+    def begin(self, digest: bytes, size: int) -> BlobWriter:
         """A writer for a blob of `size` bytes, whose room is reserved.
 
         Raises BlobError and StoreFull.
@@ -358,7 +360,7 @@ class BlobStore:
             self._evict_for(size)
             path = self._folder / _PARTIAL / token_hex(16)
             try:
-                writer = Writer(self, digest, size, path)
+                writer = BlobWriter(self, digest, size, path)
             except OSError as error:
                 raise _to_store_full(error) from error
             self._writers.add(writer)
@@ -387,7 +389,7 @@ class BlobStore:
             self._synced_folders.discard(digest[0])
             Path(folder).mkdir(mode=0o700, exist_ok=True)
 
-    def _commit(self, writer: Writer, pin: bool) -> None:
+    def _commit(self, writer: BlobWriter, pin: bool) -> None:
         """Move a verified file to its final name, and index it. The caller then syncs the
         folder.
         """
@@ -401,7 +403,7 @@ class BlobStore:
             if pin:
                 self.pin(writer.digest)
 
-    def _release(self, writer: Writer) -> None:
+    def _release(self, writer: BlobWriter) -> None:
         with self._lock:
             if writer in self._writers:
                 self._writers.discard(writer)

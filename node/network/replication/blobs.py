@@ -27,29 +27,29 @@ from node.network.replication.blob_store import (
     BlobAbsent,
     BlobCorrupt,
     BlobError,
+    BlobWriter,
     StoreFull,
-    Writer,
 )
 from node.network.replication.recipients import RecipientBook
 from protocols.bounded import put_newest
 from protocols.network.blob_messages import (
     Action,
-    Answer,
-    Begin,
+    BeginBlob,
     BlobChunk,
+    BlobFetchFailed,
     BlobOffer,
+    BlobOfferAnswer,
     BlobWant,
     Complete,
-    Failed,
     Lookup,
     Measure,
     Message,
     Misbehaved,
     OfferEnded,
-    Read,
-    Send,
+    ReadBlobPart,
+    SendBlobMessage,
     Supplied,
-    Write,
+    WriteBlobPart,
 )
 from protocols.network.blobs import BlobTransfers
 
@@ -81,7 +81,7 @@ class _PendingOffer:
         self.peer_has_blob = False
 
 
-class Blobs:
+class BlobExchange:
     """All blob transfers of a node. `send` hands a message to the links."""
 
     def __init__(
@@ -95,12 +95,12 @@ class Blobs:
         self._clock_ms = clock_ms
         self.recipients = RecipientBook()
         self._transfers = BlobTransfers()
-        self._held_back: dict[Read, int] = {}
+        self._held_back: dict[ReadBlobPart, int] = {}
         """The reads that wait for their right, each with the time of its refusal."""
-        self._writers: dict[bytes, Writer] = {}
-        self._fully_received: list[Writer] = []
+        self._writers: dict[bytes, BlobWriter] = {}
+        self._fully_received: list[BlobWriter] = []
         """Blobs whose last chunk has come; they are finished together."""
-        self._delayed_wants: dict[bytes, Send] = {}
+        self._delayed_wants: dict[bytes, SendBlobMessage] = {}
         """Requests ("wants") for small blobs. They are delayed briefly, because the blob usually
         arrives unasked right after its offer.
         """
@@ -263,28 +263,28 @@ class Blobs:
 
     async def _perform(self, action: Action) -> list[Action]:
         match action:
-            case Send():
+            case SendBlobMessage():
                 await self._send_or_delay(action)
             case Lookup():
                 is_known = self.recipients.has(action.digest, action.peer)
                 is_held = is_known and self.store.store.has(action.digest)
-                answer = Answer.HELD if is_held else Answer.WANTED
+                answer = BlobOfferAnswer.HELD if is_held else BlobOfferAnswer.WANTED
                 return self._transfers.looked_up(
                     action.peer, action.digest, answer, self._clock_ms()
                 )
-            case Read():
+            case ReadBlobPart():
                 return await self._read(action)
             case Measure():
                 size = self.store.store.size(action.digest) if self._may_serve(action) else None
                 return self._transfers.measured(action.peer, action.digest, size)
-            case Begin():
+            case BeginBlob():
                 return await self._begin(action)
-            case Write():
+            case WriteBlobPart():
                 return await self._write(action)
             case Complete():
                 if action.digest in self._writers:
                     self._fully_received.append(self._writers.pop(action.digest))
-            case Failed():
+            case BlobFetchFailed():
                 self._fail_fetch(action.digest, action.reason)
             case OfferEnded():
                 self._end_offer(action)
@@ -299,7 +299,7 @@ class Blobs:
                 )
         return []
 
-    async def _send_or_delay(self, send: Send) -> None:
+    async def _send_or_delay(self, send: SendBlobMessage) -> None:
         peer = send.peer
         message = send.message
         if type(message) is BlobWant and message.offset == 0 and message.size <= SMALL_BYTES:
@@ -313,11 +313,11 @@ class Blobs:
                 data = await self.store.read(message.digest, 0, message.size)
                 self._send(peer, BlobChunk(digest=message.digest, offset=0, data=data))
 
-    def _may_serve(self, action: Read | Measure) -> bool:
+    def _may_serve(self, action: ReadBlobPart | Measure) -> bool:
         is_stored = self.store.store.has(action.digest)
         return is_stored and self.recipients.may_get(action.digest, action.peer)
 
-    async def _read(self, action: Read) -> list[Action]:
+    async def _read(self, action: ReadBlobPart) -> list[Action]:
         data = b""
         if self._may_serve(action):
             with contextlib.suppress(BlobAbsent, BlobError):
@@ -331,7 +331,7 @@ class Blobs:
             action.peer, action.digest, action.offset, action.size, data or None
         )
 
-    async def _begin(self, action: Begin) -> list[Action]:
+    async def _begin(self, action: BeginBlob) -> list[Action]:
         writer = self._writers.pop(action.digest, None)
         if writer is not None:
             writer.abort()
@@ -341,7 +341,7 @@ class Blobs:
             return self._give_up(action.digest, str(error))
         return []
 
-    async def _write(self, action: Write) -> list[Action]:
+    async def _write(self, action: WriteBlobPart) -> list[Action]:
         self._delayed_wants.pop(action.digest, None)
         writer = self._writers.get(action.digest)
         if writer is None:

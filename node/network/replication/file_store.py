@@ -62,7 +62,7 @@ _DATE_PRECISION_SECONDS = 60.0
 """The precision of a file's date of last use."""
 
 
-class NoRoom(EconodeError):
+class FileStoreFull(EconodeError):
     """A file does not fit into the store. `room` is the number of bytes that would."""
 
     def __init__(self, size: int, room: int) -> None:
@@ -71,7 +71,7 @@ class NoRoom(EconodeError):
 
 
 @dataclass(slots=True)
-class Entry:
+class FileStoreEntry:
     """A file in the store.
 
     `sponsor` is the account whose share of the quota it uses. `chunks` counts the leading chunks on
@@ -111,7 +111,7 @@ class FileStore:
         self._list_needed = list_needed
         self._now = read_seconds
         self._drafts = self._folder / "drafts"
-        self.entries: dict[FileRef, Entry] = {}
+        self.entries: dict[FileRef, FileStoreEntry] = {}
         """The stored files, the least recently used first."""
         self._charged_bytes = Counter[bytes]()
         self._whole_bytes = 0
@@ -201,11 +201,11 @@ class FileStore:
                 self.remove(file)
                 yield file
 
-    def reserve(self, file: FileRef, sponsor: bytes, *, has_share: bool = True) -> Entry:
+    def reserve(self, file: FileRef, sponsor: bytes, *, has_share: bool = True) -> FileStoreEntry:
         """Reserve space for a file, unless it is in the store already, and return its entry.
 
-        With `has_share` false, the sponsor is not limited to its share of the store. Raises NoRoom
-        (without evicting anything) or OSError.
+        With `has_share` false, the sponsor is not limited to its share of the store. Raises
+        FileStoreFull (without evicting anything) or OSError.
         """
         if file not in self.entries:
             self.make_room(file.size, sponsor, has_share=has_share)
@@ -215,7 +215,7 @@ class FileStore:
         return self.entries[file]
 
     def make_room(self, size: int, sponsor: bytes, *, has_share: bool = True) -> None:
-        """Evict files until one of `size` bytes fits. Raises NoRoom before it evicts any."""
+        """Evict files until one of `size` bytes fits. Raises FileStoreFull before it evicts any."""
         capacity = self.compute_capacity()
         cost = self._compute_charge(size)
         # Each bound pairs a test of sponsors with the bytes that those may use, the tightest first.
@@ -243,7 +243,7 @@ class FileStore:
                     free += self._compute_charge(file.size)
             if free < cost or size > FILE_BYTES_MAX:
                 overhead = cost - size
-                raise NoRoom(size, min(FILE_BYTES_MAX, max(0, free - overhead)))
+                raise FileStoreFull(size, min(FILE_BYTES_MAX, max(0, free - overhead)))
         for file in victims:
             self.remove(file)
 
@@ -260,7 +260,8 @@ class FileStore:
 
     @contextmanager
     def draft(self, size: int, sponsor: bytes) -> Iterator[FileRef]:
-        """Reserve space under a temporary name while a file's root is unknown. Raises NoRoom."""
+        """Reserve space under a temporary name while a file's root is unknown. Raises
+        FileStoreFull."""
         draft = FileRef(bytes.fromhex(token_hex(_HASH_BYTES)), size)
         self.reserve(draft, sponsor, has_share=False).is_private = True
         try:
@@ -317,9 +318,11 @@ class FileStore:
             with suppress(OSError):  # usually it never existed
                 path.with_suffix(ending).unlink()
 
-    def _add_entry(self, file: FileRef, sponsor: bytes) -> Entry:
+    def _add_entry(self, file: FileRef, sponsor: bytes) -> FileStoreEntry:
         self._charged_bytes[sponsor] += self._compute_charge(file.size)
-        return self.entries.setdefault(file, Entry(sponsor, self._now(), date_s=self._read_date()))
+        return self.entries.setdefault(
+            file, FileStoreEntry(sponsor, self._now(), date_s=self._read_date())
+        )
 
     def _compute_charge(self, size: int) -> int:
         """The bytes charged for a file of `size`, including its audit paths."""
@@ -343,7 +346,7 @@ class FileStore:
         return sorted(spare, key=lambda pair: pair[1] == self._me)
 
 
-class Draft:
+class FileDraft:
     """Writes a file and builds its tree. Methods raise OSError."""
 
     def __init__(self, path: Path) -> None:

@@ -26,10 +26,10 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.logger.lines import about
 from node.machine.clock import read_timer_ms
-from node.network.links.rate import Pace
+from node.network.links.rate import RateLimiter
 from node.network.links.transport import Transport
 from node.network.replication import file_store
-from node.network.replication.file_store import FileStore, NoRoom
+from node.network.replication.file_store import FileStore, FileStoreFull
 from node.network.replication.recipients import RecipientBook
 from protocols.bounded import put_newest
 from protocols.tasks.files import fetching
@@ -178,7 +178,7 @@ class FileTransfers:
         self._hold_counts = Counter[bytes]()
         self._hold_limiters: dict[tuple[bytes, bool], trio.CapacityLimiter] = {}
         self._listeners: dict[bytes, dict[FileRef, list[trio.MemorySendChannel[object]]]] = {}
-        self._non_member_limiter = Pace(OTHERS_BYTES_PER_SECOND_MAX, burst_seconds=0.1)
+        self._non_member_limiter = RateLimiter(OTHERS_BYTES_PER_SECOND_MAX, burst_seconds=0.1)
         self._nursery: trio.Nursery | None = None
         self._has_downloads = trio.Event()
         self._ticked_ms = read_timer_ms()
@@ -257,7 +257,7 @@ class FileTransfers:
         is_from_buyer: bool = False,
     ) -> Path:
         """The path of the whole file, which is fetched unless it is here. Raises FileUnavailable
-        or NoRoom.
+        or FileStoreFull.
 
         `away_s` is how long to wait, in all, while no holder is reachable. If it is given, neither
         that time nor this node's sleep counts against the timeouts for holders that send nothing.
@@ -407,12 +407,12 @@ class FileTransfers:
         unreachable = set()
         for action in actions:
             match action:
-                case fetching.Send(peer, message):
+                case fetching.SendFileMessage(peer, message):
                     if not self._request(peer, message) and isinstance(message, FileWant):
                         unreachable.add(peer)
-                case fetching.Write(chunk):
+                case fetching.WriteFileChunk(chunk):
                     chunks.append(chunk)
-                case fetching.Failed(file, reason):
+                case fetching.FileFetchFailed(file, reason):
                     self._downloads[file].stop(reason)
                 case fetching.Lied(peer, file):
                     download = self._downloads[file]
@@ -593,7 +593,7 @@ class FileTransfers:
                 return schema.encode(FileRefuse(file, 0))
             try:
                 self._store.reserve(file, peer)
-            except (NoRoom, OSError) as error:
+            except (FileStoreFull, OSError) as error:
                 return schema.encode(FileRefuse(file, getattr(error, "room", 0)))
             assert self._nursery is not None
             self._holds[file] = {peer: None}
@@ -608,7 +608,9 @@ class FileTransfers:
             async with AsyncExitStack() as stack:
                 stack.enter_context(self._store.pin(file))
                 await stack.enter_async_context(limiter)
-                with suppress(FileUnavailable, NoRoom):  # a peer that still needs it asks again
+                with suppress(
+                    FileUnavailable, FileStoreFull
+                ):  # a peer that still needs it asks again
                     await self.fetch(file, list(self._holds[file]), sponsor, is_patient=False)
         finally:
             askers = self._holds.pop(file)

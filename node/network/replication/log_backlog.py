@@ -14,7 +14,7 @@ from node.ledger.ledger import Ledger, LedgerFull
 Write = Callable[[], None]
 
 
-class Backlog:
+class LogBacklog:
     """An unbounded queue of ledger writes. `put` never waits; `run` writes the overflow."""
 
     def __init__(self, ledger: Ledger) -> None:

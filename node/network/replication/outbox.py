@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from crdt.items import Card, Item, encode_item
+from crdt.items import Card, LogItem, encode_item
 from crdt.replica import ITEM_OVERHEAD
 from identity.errors import EconodeError
 
@@ -44,7 +44,7 @@ class Ticket:
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting:
+class OutboxItem:
     """An encoded item, and the ticket of whoever waits for it."""
 
     data: bytes
@@ -56,13 +56,13 @@ class Outbox:
     """A bounded FIFO queue of encoded items for the node's own log."""
 
     def __init__(self) -> None:
-        self._waiting: deque[Waiting] = deque()
+        self._waiting: deque[OutboxItem] = deque()
         self._ticket_count = 0
 
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def put(self, items: Iterable[Item]) -> None:
+    def put(self, items: Iterable[LogItem]) -> None:
         """Queue items whose callers do not wait for the write.
 
         If too many such items are queued, the oldest are dropped. A new card (the node's addresses
@@ -72,7 +72,7 @@ class Outbox:
             is_card = isinstance(item, Card)
             if is_card:
                 self._waiting = deque(queued for queued in self._waiting if not queued.is_card)
-            self._waiting.append(Waiting(encode_item(item), None, is_card))
+            self._waiting.append(OutboxItem(encode_item(item), None, is_card))
         untracked = [queued for queued in self._waiting if queued.ticket is None]
         count = len(untracked)
         size = sum(len(queued.data) for queued in untracked)
@@ -86,7 +86,7 @@ class Outbox:
         if dropped:
             self._waiting = deque(queued for queued in self._waiting if id(queued) not in dropped)
 
-    def put_tracked(self, item: Item) -> Ticket:
+    def put_tracked(self, item: LogItem) -> Ticket:
         """Queue an item that is never dropped, and return a ticket to wait on. Raises
         OutboxFull.
         """
@@ -96,7 +96,7 @@ class Outbox:
                 " that this node publishes"
             )
         ticket = Ticket()
-        self._waiting.append(Waiting(encode_item(item), ticket))
+        self._waiting.append(OutboxItem(encode_item(item), ticket))
         self._ticket_count += 1
         return ticket
 
@@ -106,14 +106,14 @@ class Outbox:
         self._ticket_count -= len(self._waiting) - len(remaining)
         self._waiting = remaining
 
-    def put_back(self, taken: Sequence[Waiting]) -> None:
+    def put_back(self, taken: Sequence[OutboxItem]) -> None:
         """Undo `take`."""
         self._waiting.extendleft(reversed(taken))
         self._ticket_count += sum(queued.ticket is not None for queued in taken)
 
-    def take(self) -> list[Waiting]:
+    def take(self) -> list[OutboxItem]:
         """The items of the next entry, within its bounds."""
-        taken: list[Waiting] = []
+        taken: list[OutboxItem] = []
         size = 0
         while self._waiting and len(taken) < ENTRY_ITEMS_MAX:
             size += len(self._waiting[0].data) + ITEM_OVERHEAD

@@ -24,10 +24,10 @@ from crdt.antientropy import AntiEntropy, read_count
 from crdt.directory import Directory, Touched
 from crdt.exchange import AntiEntropyMessage, HeadLine, LogEntries, LogHeads, LogRanges, Range
 from crdt.heads import ForkProof, Prover, check_fork
-from crdt.items import Item, read_begin
+from crdt.items import LogItem, read_begin
 from crdt.own_log import RENEWALS_MAX, LogEnded, OwnLog
 from crdt.replica import (
-    Change,
+    MergeEffect,
     Replica,
     ReplicaFull,
 )
@@ -42,8 +42,8 @@ from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
 from node.network.links.gossip import GOSSIP_BYTES_MAX, GossipMessage
 from node.network.links.transport import Transport
-from node.network.replication.log_backlog import Backlog
-from node.network.replication.outbox import Outbox, Waiting
+from node.network.replication.log_backlog import LogBacklog
+from node.network.replication.outbox import Outbox, OutboxItem
 from node.pbft.driver import read_clock_ms
 from protocols.pbft.committee import Committee
 from protocols.router import encode_frame
@@ -92,7 +92,7 @@ class Logs:
         """Whether another process uses this node's key, and would fork a new log, too."""
         self._topic = f"/econode/1/{network.hex()[:16]}/logs"
         self._outbox = Outbox()
-        self._backlog = Backlog(ledger)
+        self._backlog = LogBacklog(ledger)
         self._write_requested = trio.Event()
         self._listeners: list[Callable[[Touched], None]] = []
         self._confirmed_members: set[bytes] = set()
@@ -189,7 +189,7 @@ class Logs:
     def _filter_range(self, range_: Range) -> Range:
         return Range(range_.prefix, range_.shorts, self._filter_to_accounts(range_.lines))
 
-    def append(self, items: Sequence[Item]) -> None:
+    def append(self, items: Sequence[LogItem]) -> None:
         """Queue items for this node's log. They are written once that cannot fork the log. If too
         many are queued, the oldest are dropped.
         """
@@ -199,7 +199,7 @@ class Logs:
         """Write the queued items now, and not at the next tick, if that cannot fork the log."""
         self._write_requested.set()
 
-    async def write(self, item: Item) -> int:
+    async def write(self, item: LogItem) -> int:
         """Write one item to this node's log, and return its entry's position once it is on disk.
 
         This waits for as long as writing could fork the log. A cancelled call withdraws the item if
@@ -354,7 +354,7 @@ class Logs:
             if is_full:
                 return
 
-    def _write_entry(self, batch: Sequence[Waiting]) -> bool:
+    def _write_entry(self, batch: Sequence[OutboxItem]) -> bool:
         tickets = [queued.ticket for queued in batch if queued.ticket is not None]
         items = [queued.data for queued in batch]
         try:
@@ -439,7 +439,7 @@ class Logs:
         for peer, message in sends:
             self._transport.send(peer, encode_frame(self._own_log.without_unstored(message)))
 
-    def _on_change(self, change: Change) -> None:
+    def _on_change(self, change: MergeEffect) -> None:
         for proven in (*filter(None, [change.begun]), *change.entries):
             write = partial(self._ledger.append_log_entry, proven.entry, proven.proof)
             self._backlog.put(proven.count_bytes(), write)
@@ -462,7 +462,7 @@ class Logs:
         write = partial(self._ledger.put_fork, fork.author, fork.position, data)
         self._backlog.put(len(data), write)
 
-    def _update_directory(self, change: Change) -> None:
+    def _update_directory(self, change: MergeEffect) -> None:
         for touched in self._own_log.fold(change):
             for callback in tuple(self._listeners):
                 callback(touched)

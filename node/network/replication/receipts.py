@@ -13,7 +13,7 @@ from identity import envelope, schema
 from identity.envelope import Context, Statement
 from identity.errors import EconodeError
 from identity.keys import PrivateKey
-from node.network.replication.blobs import Blobs
+from node.network.replication.blobs import BlobExchange
 from node.pbft.waiters import await_committee
 from protocols.ledger.operations.operation import RECEIPT_KIND, STATEMENT_EPOCH, StorageReceipt
 from protocols.ledger.operations.receipts import check_receipt, compute_digest_with_files
@@ -40,7 +40,7 @@ class Receipts:
         self,
         get_committee: Callable[[], Committee],
         key: PrivateKey,
-        blobs: Blobs,
+        blobs: BlobExchange,
         send: Callable[[bytes, Hop], None],
     ) -> None:
         self._get_committee = get_committee

@@ -18,7 +18,7 @@ class RouterError(Exception):
         self.remedy = remedy
 
 
-class NoAnswer(RouterError):
+class RouterSilent(RouterError):
     """The router is silent. A mapping that it made earlier may still hold."""
 
     def __init__(self, gateway: str) -> None:
@@ -36,7 +36,7 @@ class BadAnswer(RouterError):
         super().__init__(f"the router {gateway} gave an unusable answer: {reason}", FORWARD_BY_HAND)
 
 
-class Refused(RouterError):
+class RouterRefused(RouterError):
     """The router answered with one of UPnP's error codes."""
 
     def __init__(self, gateway: str, code: int | None) -> None:

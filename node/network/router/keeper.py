@@ -9,14 +9,14 @@ import trio
 
 from identity.keys import compute_peer_id
 from node.logger.lines import about
-from node.network.router.errors import FORWARD_BY_HAND, NoAnswer, RouterError
+from node.network.router.errors import FORWARD_BY_HAND, RouterError, RouterSilent
 from node.network.router.mapping import PortMapping
 from node.network.router.way import GatewayRoute, find_gateway_route
 from node.place import NodeContext
 from node.schemas.status import RouterPort
 
 if TYPE_CHECKING:
-    from node.network.router.upnp import Router
+    from node.network.router.upnp import UpnpRouter
 
 logger = logging.getLogger("econode.router")
 
@@ -41,7 +41,7 @@ class PortKeeper:
         self._node = node
         self._network = node.config.network
         self._mapping = PortMapping(compute_peer_id(node.key.public), self._network.port_lease_s)
-        self._router: Router | None = None
+        self._router: UpnpRouter | None = None
         self._lease_end = 0.0
         self._renewing = trio.CancelScope()
         self._lock = trio.Lock()
@@ -100,7 +100,7 @@ class PortKeeper:
             address = await self._request_mapping(route)
         except RouterError as error:
             may_still_be_mapped = (
-                isinstance(error, NoAnswer) and trio.current_time() < self._lease_end
+                isinstance(error, RouterSilent) and trio.current_time() < self._lease_end
             )
             last_address = self._node.outside_address if may_still_be_mapped else None
             return RouterPort("failed", error.detail, error.remedy, last_address)
@@ -132,7 +132,7 @@ class PortKeeper:
                     logger.debug("searching anew: %s", error, extra=about("router_sought"))
             self._router = router = await upnp.connect(route, await upnp.search(route))
             return await self._mapping.renew(router)
-        raise NoAnswer(route.gateway)
+        raise RouterSilent(route.gateway)
 
     def _publish_state(self, state: RouterPort) -> None:
         """Announce the address, and log each change."""

@@ -11,12 +11,12 @@ from node.network.router.errors import (
     FORWARD_BY_HAND,
     USE_RELAY_OR_VPN,
     BadAnswer,
-    Refused,
     RouterError,
+    RouterRefused,
 )
 
 if TYPE_CHECKING:
-    from node.network.router.upnp import Entry, Router
+    from node.network.router.upnp import UpnpEntry, UpnpRouter
 
 logger = logging.getLogger("econode.router")
 
@@ -49,7 +49,7 @@ class PortMapping:
         self.is_permanent = False
         """Whether the router allows only mappings that never expire."""
 
-    async def renew(self, router: Router) -> str:
+    async def renew(self, router: UpnpRouter) -> str:
         """Make or renew the mapping. Returns the multiaddr at which it is reached."""
         host = _parse_public_address(router.route.gateway, await router.read_outside_address())
         self.host = str(host)
@@ -64,7 +64,7 @@ class PortMapping:
             try:
                 await self._add(router, self.port)
                 return f"/ip4/{host}/tcp/{self.port}"
-            except Refused as refusal:
+            except RouterRefused as refusal:
                 is_last = self.port == ports[-1]
                 self.port = None
                 may_try_next = refusal.code == _NOT_ALLOWED and not is_last
@@ -78,23 +78,23 @@ class PortMapping:
             ),
         )
 
-    async def remove(self, router: Router) -> None:
+    async def remove(self, router: UpnpRouter) -> None:
         """Delete the mapping, unless the port now belongs to somebody else."""
         if self.port is not None:
             entry = await _look_up(router, self.port)
             if entry is None or _forwards_to_us(router, entry):
                 try:
                     await router.delete(self.port)
-                except Refused as refusal:
+                except RouterRefused as refusal:
                     if refusal.code != _NO_ENTRY:
                         raise
             self.port = None
 
-    async def _is_still_mapped(self, router: Router, port: int) -> bool:
+    async def _is_still_mapped(self, router: UpnpRouter, port: int) -> bool:
         try:
             if _forwards_to_us(router, await router.look_up(port)):
                 return True
-        except Refused as refusal:
+        except RouterRefused as refusal:
             if refusal.code != _NO_ENTRY:  # some routers let nobody read their mappings
                 return True
         logger.info(
@@ -104,7 +104,7 @@ class PortMapping:
         )
         return False
 
-    async def _reclaim_and_list_ports(self, router: Router, *preferred: int) -> list[int]:
+    async def _reclaim_and_list_ports(self, router: UpnpRouter, *preferred: int) -> list[int]:
         """List the outside ports that this node may ask the router for, in order of preference. A
         port that the router already forwards to this node comes first.
         """
@@ -119,15 +119,15 @@ class PortMapping:
             elif _forwards_to_us(router, entry):
                 free.insert(0, port)
             elif entry.label == self._label:  # left by this node at an earlier local address
-                with suppress(Refused):
+                with suppress(RouterRefused):
                     await router.delete(port)
                     free.append(port)
         return free
 
-    async def _add(self, router: Router, port: int) -> None:
+    async def _add(self, router: UpnpRouter, port: int) -> None:
         try:
             await router.add(port, self._label, 0 if self.is_permanent else self._lease_s)
-        except Refused as refusal:
+        except RouterRefused as refusal:
             if refusal.code == _ONLY_PERMANENT and not self.is_permanent:
                 self.is_permanent = True
                 return await self._add(router, port)
@@ -138,15 +138,15 @@ class PortMapping:
                 raise
 
 
-async def _look_up(router: Router, port: int) -> Entry | None:
+async def _look_up(router: UpnpRouter, port: int) -> UpnpEntry | None:
     """The mapping of an outside port; None if it has none, or the router does not say."""
     try:
         return await router.look_up(port)
-    except Refused:
+    except RouterRefused:
         return None
 
 
-def _forwards_to_us(router: Router, entry: Entry) -> bool:
+def _forwards_to_us(router: UpnpRouter, entry: UpnpEntry) -> bool:
     return (entry.host, entry.port) == (router.route.host, router.route.port)
 
 

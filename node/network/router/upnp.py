@@ -18,7 +18,7 @@ from async_upnp_client.const import HttpRequest, HttpResponse
 from async_upnp_client.exceptions import UpnpActionError
 from async_upnp_client.ssdp import build_ssdp_search_packet, decode_ssdp_packet
 
-from node.network.router.errors import BadAnswer, NoAnswer, Refused, RouterError
+from node.network.router.errors import BadAnswer, RouterError, RouterRefused, RouterSilent
 from node.network.router.way import GatewayRoute
 
 SEARCH_SECONDS_MAX = 4.0
@@ -31,7 +31,7 @@ _DEVICES = tuple(f"urn:schemas-upnp-org:device:InternetGatewayDevice:{n}" for n 
 _SERVICES = (":WANIPConnection:", ":WANPPPConnection:")
 
 
-class Entry(NamedTuple):
+class UpnpEntry(NamedTuple):
     """A port mapping on a router: the local host and port to which an outside port is forwarded,
     and the mapping's description in the router's settings.
     """
@@ -43,7 +43,7 @@ class Entry(NamedTuple):
 
 async def search(route: GatewayRoute) -> str:
     """Discover the gateway by SSDP, and return the URL of its UPnP description. Replies from other
-    devices are ignored. Raises NoAnswer.
+    devices are ignored. Raises RouterSilent.
     """
     with (
         trio.move_on_after(SEARCH_SECONDS_MAX),
@@ -65,7 +65,7 @@ async def search(route: GatewayRoute) -> str:
                     data, sender = await udp.recvfrom(DATAGRAM_BYTES_MAX)
                     if sender[0] == route.gateway and (url := _parse_location(data, sender)):
                         return url
-    raise NoAnswer(route.gateway)
+    raise RouterSilent(route.gateway)
 
 
 def _parse_location(data: bytes, sender: tuple[str, int]) -> str | None:
@@ -102,7 +102,7 @@ class _Requester(UpnpRequester):
         )
         with trio.move_on_after(REQUEST_SECONDS_MAX), suppress(httpx.NetworkError):
             return await self._exchange(request)
-        raise NoAnswer(gateway)
+        raise RouterSilent(gateway)
 
     async def _exchange(self, request: httpx.Request) -> HttpResponse:
         # There is no TLS here, so no certificates need to be loaded.
@@ -129,12 +129,12 @@ def _translate_errors(gateway: str) -> Iterator[None]:
     except RouterError:
         raise
     except UpnpActionError as error:
-        raise Refused(gateway, error.error_code) from None
+        raise RouterRefused(gateway, error.error_code) from None
     except Exception as error:  # bad XML causes errors of many kinds
         raise BadAnswer(gateway, f"it is not valid UPnP ({type(error).__name__})") from None
 
 
-class Router:
+class UpnpRouter:
     """The UPnP service of a router's internet connection. All methods raise RouterError."""
 
     def __init__(self, route: GatewayRoute, service: UpnpService) -> None:
@@ -145,15 +145,18 @@ class Router:
         """The text that the router gives as its outside address; empty if it has none."""
         try:
             return str((await self._call("GetExternalIPAddress")).get("NewExternalIPAddress") or "")
-        except Refused:
+        except RouterRefused:
             return ""
 
-    async def look_up(self, port: int) -> Entry:
-        """The mapping of an outside port. Raises Refused, with the code 714 if there is none."""
+    async def look_up(self, port: int) -> UpnpEntry:
+        """The mapping of an outside port. Raises RouterRefused, with the code 714 if there is
+        none."""
         fields = await self._call("GetSpecificPortMappingEntry", **_make_mapping_key(port))
         with _translate_errors(self.route.gateway):
             label = str(fields.get("NewPortMappingDescription"))
-            return Entry(str(fields["NewInternalClient"]), int(fields["NewInternalPort"]), label)
+            return UpnpEntry(
+                str(fields["NewInternalClient"]), int(fields["NewInternalPort"]), label
+            )
 
     async def add(self, port: int, label: str, seconds: int) -> None:
         """Forward an outside port to this node for `seconds`, or renew that mapping. With 0 seconds
@@ -181,13 +184,13 @@ def _make_mapping_key(port: int) -> dict[str, Any]:
     return {"NewRemoteHost": "", "NewExternalPort": port, "NewProtocol": "TCP"}
 
 
-async def connect(route: GatewayRoute, url: str) -> Router:
+async def connect(route: GatewayRoute, url: str) -> UpnpRouter:
     """Connect to the router that the URL describes. Of several internet connections, the first that
     is online is chosen. Raises RouterError."""
     with _translate_errors(route.gateway):
         device = await UpnpFactory(_Requester(route), non_strict=True).async_create_device(url)
     routers = [
-        Router(route, service)
+        UpnpRouter(route, service)
         for service in device.all_services
         if any(kind in service.service_type for kind in _SERVICES)
     ]

@@ -22,8 +22,8 @@ from node.sandbox.containers import launcher, program_watch
 from node.sandbox.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.sandbox.containers.disk import compute_allocation_limit
 from node.sandbox.containers.host_programs import SHELL, name_program
-from node.sandbox.containers.layout import USER_ID, Layout
-from node.sandbox.containers.placement import Placement
+from node.sandbox.containers.layout import USER_ID, ContainerLayout
+from node.sandbox.containers.placement import CpuPlacement
 from node.sandbox.containers.script import USER
 from node.sandbox.containers.spec import START_SCRIPT, Spec, get_container_uid_gid
 from node.sandbox.containers.system_calls import BIND, build_filter, plan_listener
@@ -38,7 +38,7 @@ _PIDFD_OPEN = 434
 _MFD_CLOEXEC = 1
 
 
-def _make_reachable(program: str, layout: Layout) -> str:
+def _make_reachable(program: str, layout: ContainerLayout) -> str:
     """The path at which the launcher finds bwrap, once a root node's has given up root.
 
     That user may not enter root's folders, and sees another /tmp. So the whole prefix is staged,
@@ -86,8 +86,8 @@ class Bubblewrap:
     def __init__(
         self,
         spec: Spec,
-        layout: Layout,
-        placement: Placement,
+        layout: ContainerLayout,
+        placement: CpuPlacement,
         streams: Sequence[int],
         cleanup: ExitStack,
     ) -> None:

@@ -27,7 +27,7 @@ class CardState(Enum):
     BROKEN = auto()
 
 
-class Card(NamedTuple):
+class GpuCard(NamedTuple):
     """`name` is the one that CUDA_VISIBLE_DEVICES takes here. `obstacle` explains a bad state."""
 
     name: str
@@ -37,10 +37,10 @@ class Card(NamedTuple):
     free_bytes: int | None = None
 
 
-class Cards(NamedTuple):
+class GpuCards(NamedTuple):
     """`cuda` is the newest version of CUDA that the driver runs, as major and minor number."""
 
-    cards: tuple[Card, ...] = ()
+    cards: tuple[GpuCard, ...] = ()
     cuda: tuple[int, int] | None = None
 
 
@@ -49,26 +49,28 @@ class _Survey(msgspec.Struct):
     uuids: list[str]
 
 
-async def examine_cards(scratch: Path, in_use: Collection[Card] = ()) -> Cards:
+async def examine_cards(scratch: Path, in_use: Collection[GpuCard] = ()) -> GpuCards:
     """Cards `in_use` keep their state, since a trial would compete with the run that has them."""
     survey = await _run_survey()
     names = list_gpus()  # only now, since the survey may have created the device files
     if isinstance(survey, str):
         kept = {card.name: card for card in in_use}
-        return Cards(tuple(kept.get(x) or Card(x, "", CardState.BROKEN, survey) for x in names))
+        return GpuCards(
+            tuple(kept.get(x) or GpuCard(x, "", CardState.BROKEN, survey) for x in names)
+        )
     kept = {card.uuid: card for card in in_use}
     uuids = dict(zip(names, survey.uuids, strict=False))
     cards = []
     for name in names:
         if name.startswith("MIG-"):
-            cards.append(Card(name, "", CardState.BROKEN, "it is only a part of a card"))
+            cards.append(GpuCard(name, "", CardState.BROKEN, "it is only a part of a card"))
         elif (uuid := uuids.get(name)) is None:
-            cards.append(Card(name, "", CardState.BROKEN, "CUDA does not list it"))
+            cards.append(GpuCard(name, "", CardState.BROKEN, "CUDA does not list it"))
         elif uuid in kept:
             cards.append(kept[uuid]._replace(name=name))
         else:
             cards.append(await _try_card(scratch, name, uuid))
-    return Cards(tuple(cards), (survey.cuda // 1_000, survey.cuda % 1_000 // 10))
+    return GpuCards(tuple(cards), (survey.cuda // 1_000, survey.cuda % 1_000 // 10))
 
 
 async def _run_survey() -> _Survey | str:
@@ -87,15 +89,15 @@ async def _run_survey() -> _Survey | str:
     return "the driver does not answer"
 
 
-async def _try_card(scratch: Path, name: str, uuid: str) -> Card:
+async def _try_card(scratch: Path, name: str, uuid: str) -> GpuCard:
     command, mounts = _plan_trial()
     trial = await try_command(scratch, command, mounts, [uuid])
     if trial.exit_code == FULL_EXIT_CODE:
-        return Card(name, uuid, CardState.FULL, "other programs hold its memory", 0)
+        return GpuCard(name, uuid, CardState.FULL, "other programs hold its memory", 0)
     if trial.failure:
-        return Card(name, uuid, CardState.BROKEN, trial.failure)
+        return GpuCard(name, uuid, CardState.BROKEN, trial.failure)
     free_bytes = int(trial.last_line) if trial.last_line.isdecimal() else None
-    return Card(name, uuid, CardState.READY, free_bytes=free_bytes)
+    return GpuCard(name, uuid, CardState.READY, free_bytes=free_bytes)
 
 
 def _plan_trial() -> tuple[list[str], list[Mount]]:

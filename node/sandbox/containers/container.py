@@ -20,16 +20,16 @@ from node.sandbox.containers import granted_folders, proxy
 from node.sandbox.containers.bubblewrap import Bubblewrap
 from node.sandbox.containers.cores import CpuLease
 from node.sandbox.containers.disk import DiskQuota
-from node.sandbox.containers.layout import Layout
+from node.sandbox.containers.layout import ContainerLayout
 from node.sandbox.containers.owners_files import OWNERS_FILES
-from node.sandbox.containers.placement import Placement
+from node.sandbox.containers.placement import CpuPlacement
 from node.sandbox.containers.ports import Ports
 from node.sandbox.containers.processes import Processes
 from node.sandbox.containers.script import PROXY_PORT
 from node.sandbox.containers.shells import Shells
 from node.sandbox.containers.spec import Spec
 from node.sandbox.containers.steps import Steps
-from node.sandbox.containers.usage import Usage
+from node.sandbox.containers.usage import ContainerUsage
 
 START_SECONDS_MAX = 60.0
 _POLL_S = 0.1
@@ -63,7 +63,7 @@ class Container:
         processes: Processes,
         disk: DiskQuota,
         lease: CpuLease,
-        placement: Placement,
+        placement: CpuPlacement,
     ) -> None:
         self._lease = lease
         self._placement = placement
@@ -82,7 +82,7 @@ class Container:
         self.steps: Steps | None = None
         self.ended_programs: list[str] = []
         """The names of the processes that still ran when the command had exited."""
-        self._usage = Usage(spec, processes)
+        self._usage = ContainerUsage(spec, processes)
         self.ended_sessions = self._usage.ended_sessions
         """Whoever tells the buyer of one removes it."""
         self.is_killed = False
@@ -280,11 +280,13 @@ async def _close_in_thread(cleanup: ExitStack) -> None:
         await trio.to_thread.run_sync(cleanup.close)
 
 
-def _prepare(spec: Spec, placement: Placement, cleanup: ExitStack) -> tuple[Layout, DiskQuota]:
+def _prepare(
+    spec: Spec, placement: CpuPlacement, cleanup: ExitStack
+) -> tuple[ContainerLayout, DiskQuota]:
     spec.scratch.mkdir(parents=True, exist_ok=True)
     spec.scratch.chmod(0o700)
     cleanup.callback(folders.remove, spec.scratch)
-    layout = Layout(spec, placement.render_files(), cleanup)
+    layout = ContainerLayout(spec, placement.render_files(), cleanup)
     return layout, DiskQuota(spec, [*layout.temporary, *(cache.source for cache in spec.caches)])
 
 
@@ -315,7 +317,7 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     lease = CpuLease(own_count if spec.is_pinned else 0, cpus, spec.borrows_up_to, spec.reserves)
     lease.hold()
     stack.callback(lease.release)
-    placement = Placement(spec, lease)
+    placement = CpuPlacement(spec, lease)
     if spec.is_pinned:
         cpus = tuple(sorted(placement.cpus))
     cleanup = ExitStack()

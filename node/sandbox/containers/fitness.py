@@ -12,7 +12,7 @@ from typing import NamedTuple
 import trio
 
 from econode.agents.calling import RunFailed
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.machine import engines
 from node.machine.priority import NORMAL
 from node.sandbox import folders
@@ -97,7 +97,7 @@ async def try_command(
         cores=1,
         memory_bytes=2 << 30,
         disk_bytes=64 << 20,
-        limits=Limits(),
+        limits=CallLimits(),
         priority=NORMAL,
         gpus=gpus,
     )

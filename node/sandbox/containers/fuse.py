@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
-from econode.exec.formats.manifest import ENTRIES_MAX, Entry, Kind, count_bytes
+from econode.exec.formats.manifest import ENTRIES_MAX, EntryKind, ManifestEntry, count_bytes
 from node.sandbox.containers.trees import TOP, ListedTree
 
 _REQUEST = struct.Struct("=IIQQ16x")
@@ -43,8 +43,12 @@ _BACKGROUND_MAX = 1_024
 _VALID_SECONDS = 1 << 30
 _ROOT = 1
 _NODES_PER_TREE = ENTRIES_MAX + 2
-_FOLDER = Entry(b"", Kind.FOLDER)
-_TYPES = {Kind.FILE: stat.S_IFREG, Kind.FOLDER: stat.S_IFDIR, Kind.LINK: stat.S_IFLNK}
+_FOLDER = ManifestEntry(b"", EntryKind.FOLDER)
+_TYPES = {
+    EntryKind.FILE: stat.S_IFREG,
+    EntryKind.FOLDER: stat.S_IFDIR,
+    EntryKind.LINK: stat.S_IFLNK,
+}
 
 
 class _Read(NamedTuple):
@@ -73,7 +77,7 @@ class FuseServer:
     def __init__(
         self,
         trees: Sequence[ListedTree],
-        locate: Callable[[Entry], str],
+        locate: Callable[[ManifestEntry], str],
         on_miss: Callable[[int, int], None],
         on_failure: Callable[[], None],
         owner: tuple[int, int] | None = None,
@@ -189,13 +193,13 @@ class FuseServer:
         limits = _BACKGROUND_MAX, _BACKGROUND_MAX, 4_096
         return struct.pack("=4I2H2I36x", *_VERSION, read_ahead, flags, *limits, 1)
 
-    def _get_entry(self, node: int) -> Entry:
+    def _get_entry(self, node: int) -> ManifestEntry:
         tree, index = _split_node(node)
         return _FOLDER if node == _ROOT or index == TOP else self._trees[tree].entries[index]
 
     def _describe(self, node: int) -> bytes:
         entry = self._get_entry(node)
-        is_file = entry.kind is Kind.FILE
+        is_file = entry.kind is EntryKind.FILE
         size = count_bytes(entry.content) if is_file else len(entry.content)
         mode = _TYPES[entry.kind] | (entry.mode | 0o444 if is_file else 0o755)
         seconds, nanoseconds = divmod(entry.modified_ns, 10**9)

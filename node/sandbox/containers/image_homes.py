@@ -16,7 +16,7 @@ from functools import cache
 from pathlib import Path
 
 from econode.exec.formats.container_paths import HOME, find_mount_obstacle, is_within
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 from node.sandbox import folders
 from node.sandbox.containers import launcher
 from node.sandbox.containers.spec import Mount, Spec
@@ -91,7 +91,7 @@ def _uncover(kept: Mount, tree: Tree) -> None:
                 continue
             if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
                 path.chmod(0o700)
-            if tree.find_kind(place) is Kind.FOLDER:
+            if tree.find_kind(place) is EntryKind.FOLDER:
                 pending.append((path, place))
             else:
                 folders.empty(path)

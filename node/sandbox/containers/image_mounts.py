@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from econode.agents.calling import RunFailed
 from econode.exec.formats.container_paths import is_within
-from econode.exec.formats.manifest import Kind
+from econode.exec.formats.manifest import EntryKind
 from node.sandbox.containers.trees import Tree, has_mount_point
 
 PIECES_MAX = 1_000
@@ -42,7 +42,7 @@ def list_options(
             subject = "your system" if top else "the image"
             detail = f"{subject} has more than {PIECES_MAX:,} entries beside {(top + path)[:200]!r}"
             raise RunFailed("crashed", f"{detail}, where a mount must go; move them into a folder")
-        if (kind := tree.find_kind(path)) is Kind.LINK:
+        if (kind := tree.find_kind(path)) is EntryKind.LINK:
             options += ["--symlink", tree.read_link(path), top + path]
         elif kind is not None:
             options += ["--ro-bind", staged + path, top + path]

@@ -13,19 +13,19 @@ import trio
 
 from node.sandbox.containers import launcher
 from node.sandbox.containers.mount_points import chown_to_container
-from node.sandbox.containers.spec import Layer, Mount, get_container_uid_gid
+from node.sandbox.containers.spec import Mount, OverlayLayer, get_container_uid_gid
 
 _BYTECODE = "__pycache__"
 _TRIAL_ATTRIBUTE = "user.econode"
 
 
-def make_layer(mount: Mount, folder: Path, is_compiling: bool) -> Layer:
+def make_layer(mount: Mount, folder: Path, is_compiling: bool) -> OverlayLayer:
     """Make a layer over `mount` in the new `folder`. Call it in a thread of trio. Raises OSError.
 
     `is_compiling` says whether the node may still add bytecode to the environment.
     """
     _try_mount(mount.source, folder / "trial")
-    layer = Layer(mount, *make_folders(folder))
+    layer = OverlayLayer(mount, *make_folders(folder))
     if is_compiling or get_container_uid_gid():
         _mirror_folders(mount.source, layer.upper, is_compiling)
     return layer

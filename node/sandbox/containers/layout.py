@@ -30,8 +30,8 @@ from node.sandbox.containers.spec import (
     START_SCRIPT,
     STEPS_FOLDER,
     BuyerSystem,
-    Layer,
     Mount,
+    OverlayLayer,
     ShownPart,
     Spec,
     get_container_uid_gid,
@@ -55,7 +55,7 @@ _GENERATED_ETC_FILES = {
 _TEMPORARY = {"tmp": "/tmp", "var": "/var/tmp", "home": HOME}
 
 
-class Layout:
+class ContainerLayout:
     """Fills a container's scratch folder and lists its mounts. Raises RunFailed and OSError.
 
     `cleanup` removes the mount points that were added to the buyer's folder.
@@ -306,7 +306,7 @@ class Layout:
         self.fillings.append((lower, *map(str, (mount.source.resolve(), work, merged))))
         self._bind("--bind", Mount(merged, mount.target))
 
-    def _bind_layered(self, mount: Mount, layer: Layer) -> None:
+    def _bind_layered(self, mount: Mount, layer: OverlayLayer) -> None:
         """A further mount of a part of the environment, such as its `bin`, shows the layer too."""
         source = layer.merged / mount.source.relative_to(layer.mount.source)
         source.mkdir(parents=True, exist_ok=True)  # it stands in until the launcher has mounted
@@ -346,7 +346,7 @@ def _is_replaced(part: ShownPart, spec: Spec) -> bool:
     return is_inside or any(mount.target == part.target for mount in mounts)
 
 
-def _find_layer(spec: Spec, mount: Mount) -> Layer | None:
+def _find_layer(spec: Spec, mount: Mount) -> OverlayLayer | None:
     return next((x for x in spec.layers if mount.source.is_relative_to(x.mount.source)), None)
 
 

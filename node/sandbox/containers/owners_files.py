@@ -23,11 +23,11 @@ from econode.exec.formats.container_paths import HIDDEN_FOLDERS, is_within
 from econode.exec.formats.manifest import list_parents
 from econode.exec.system import screening
 from econode.exec.system.barriers import is_public
-from econode.exec.system.packages import Packages
+from econode.exec.system.packages import SystemPackages
 from econode.exec.system.stamps import sum_stamps
 from econode.project.environment_secrets import Secrets
 from econode.project.filtering import Omission, is_key_file, judge_name
-from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict
+from econode.project.ignoring import IGNORE_FILE, IgnoreRules, IgnoreVerdict
 from node.sandbox.containers.host_etc import list_public_entries
 
 COVERS_MAX = 512
@@ -61,7 +61,7 @@ class OwnersFiles:
         self._secrets = Secrets(os.environ)
         self._lock = threading.Lock()
         self._folders: dict[bytes, _Folder] = {}
-        self._packages: Packages | None = None
+        self._packages: SystemPackages | None = None
         self.hidden: tuple[str, ...] = ()
         """The real paths that the last survey has found. None lies within another."""
 
@@ -93,8 +93,8 @@ class OwnersFiles:
     def is_hidden(self, real_path: str) -> bool:
         return is_within(real_path, *self.hidden)
 
-    def _load_packages(self) -> Packages:
-        self._packages = self._packages or Packages(os.fsdecode(self._root) or "/")
+    def _load_packages(self) -> SystemPackages:
+        self._packages = self._packages or SystemPackages(os.fsdecode(self._root) or "/")
         return self._packages
 
     def _renew(self, location: bytes, outer_rules: IgnoreRules, known: _Folder | None) -> _Folder:
@@ -139,7 +139,7 @@ class OwnersFiles:
             return
         is_folder = entry.is_dir()
         verdict = folder.rules.judge(location, is_folder)
-        if verdict is Verdict.IGNORED:
+        if verdict is IgnoreVerdict.IGNORED:
             folder.hidden.append(location)
             return
         if entry.name == IGNORE_FILE.encode():
@@ -149,7 +149,7 @@ class OwnersFiles:
         folder.watched.append(entry.name)
         status = entry.stat()
         if is_folder:
-            is_named = verdict is not Verdict.FORCED and self._has_private_name(location)
+            is_named = verdict is not IgnoreVerdict.FORCED and self._has_private_name(location)
             is_shown = is_public(status) and not is_named
             (folder.subfolders if is_shown else folder.hidden).append(location)
         elif self._is_owners_file(location, status, verdict):
@@ -196,13 +196,15 @@ class OwnersFiles:
             return True
         return screening.is_private_folder(location, self._load_packages())
 
-    def _is_owners_file(self, location: bytes, status: os.stat_result, verdict: Verdict) -> bool:
+    def _is_owners_file(
+        self, location: bytes, status: os.stat_result, verdict: IgnoreVerdict
+    ) -> bool:
         packages = self._load_packages()
         if not stat.S_ISREG(status.st_mode):
             return True
         if not is_public(status):
             return not packages.owns(location) or location.startswith(self._root + b"/etc/")
-        if verdict is Verdict.FORCED:
+        if verdict is IgnoreVerdict.FORCED:
             return False
         with open(os.open(location, READ_FLAGS), "rb") as file:
             head = file.read(_HEAD_BYTES)

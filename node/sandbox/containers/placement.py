@@ -38,7 +38,7 @@ def fit_binding(wanted: Collection[int], cpus: frozenset[int]) -> frozenset[int]
     return fitted or frozenset(ordered[(first + n) % len(cpus)] for n in range(len(wanted)))
 
 
-class Placement:
+class CpuPlacement:
     """The CPUs on which one container runs, and those that its system's files list."""
 
     def __init__(self, spec: Spec, lease: CpuLease) -> None:

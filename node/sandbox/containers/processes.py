@@ -179,7 +179,7 @@ class Processes:
             sizes = unlinked.in_memory if is_in_memory else unlinked.mapped_on_disk
             sizes[mapped.inode] = max(sizes.get(mapped.inode, 0), mapped.end_offset)
         # A native sandbox ignores denied access. Here it is raised, since these files count as
-        # memory too, and `Usage` ends a container that stays unmeasurable.
+        # memory too, and `ContainerUsage` ends a container that stays unmeasurable.
         for link, status in list_open_unlinked(process.folder, ignored=PROCESS_GONE_ERRORS):
             if not stat.S_ISREG(status.st_mode):
                 continue

@@ -25,7 +25,7 @@ _PATHS_MAX = 10_000
 
 
 class ProgramWatch:
-    """The `Watch` of one container, whose packages are in the `environment`'s mounts.
+    """The `SystemCallWatch` of one container, whose packages are in the `environment`'s mounts.
 
     Code from the project is left out, since all runs got the same.
     """

@@ -39,11 +39,11 @@ _HOP_BY_HOP_HEADERS = (b"connection:", b"keep-alive:", b"proxy-")
 _BLANK_LINE = b"\r\n\r\n"
 
 
-class Refused(Exception):
+class ProxyRefused(Exception):
     """Raised with the HTTP status and the explanation for a request that is not served."""
 
 
-class Request(NamedTuple):
+class ProxyRequest(NamedTuple):
     """A request's server, and the head to send there, which is empty for a tunnel."""
 
     host: bytes
@@ -51,19 +51,21 @@ class Request(NamedTuple):
     head: bytes
 
 
-def parse_request(head: bytes) -> Request:
-    """Parse a request's head, without its blank line. Raises Refused."""
+def parse_request(head: bytes) -> ProxyRequest:
+    """Parse a request's head, without its blank line. Raises ProxyRefused."""
     line, *headers = head.split(b"\r\n")
     matched = _TUNNEL.fullmatch(line) or _PLAIN.fullmatch(line)
     port = int(matched["port"] or 80) if matched else 0
     if matched is None or not 1 <= port <= 65_535:
-        raise Refused(400, f"expected CONNECT HOST:PORT or an http:// URL, got {line[:80]!r}")
+        raise ProxyRefused(400, f"expected CONNECT HOST:PORT or an http:// URL, got {line[:80]!r}")
     host = matched["host"].strip(b"[]")
     if matched.re is _TUNNEL:
-        return Request(host, port, b"")
+        return ProxyRequest(host, port, b"")
     line = matched["method"] + b" /" + matched["rest"].removeprefix(b"/")
     forwarded = [header for header in headers if not header.lower().startswith(_HOP_BY_HOP_HEADERS)]
-    return Request(host, port, b"\r\n".join([line, *forwarded, b"Connection: close"]) + _BLANK_LINE)
+    return ProxyRequest(
+        host, port, b"\r\n".join([line, *forwarded, b"Connection: close"]) + _BLANK_LINE
+    )
 
 
 async def listen_inside(processes: Processes) -> trio.SocketListener:
@@ -106,8 +108,8 @@ async def _serve_connection(
             addresses = await _resolve(request.host, lookups, list_own_hosts())
             server = await _connect(addresses, request.port)
         if opening.cancelled_caught:
-            raise Refused(504, f"no connection within {OPENING_SECONDS_MAX:.0f} s")
-    except Refused as refusal:
+            raise ProxyRefused(504, f"no connection within {OPENING_SECONDS_MAX:.0f} s")
+    except ProxyRefused as refusal:
         await client.send_all(_encode_refusal(*refusal.args))
         return
     async with server:
@@ -130,9 +132,9 @@ async def _read_head(client: trio.SocketStream) -> tuple[bytes, bytes]:
     received = b""
     while _BLANK_LINE not in received:
         if len(received) >= HEAD_BYTES_MAX:
-            raise Refused(431, f"expected a head of at most {HEAD_BYTES_MAX} bytes, got more")
+            raise ProxyRefused(431, f"expected a head of at most {HEAD_BYTES_MAX} bytes, got more")
         if not (more := await client.receive_some(HEAD_BYTES_MAX - len(received))):
-            raise Refused(400, "expected a blank line after the headers, got the end")
+            raise ProxyRefused(400, "expected a blank line after the headers, got the end")
         received += more
     head, _, body = received.partition(_BLANK_LINE)
     return head, body
@@ -150,7 +152,9 @@ def _look_up_own(host: str) -> list[str]:
         if error.errno in (socket.EAI_NONAME, socket.EAI_NODATA):
             return []
         detail = f"cannot look up the seller's own name {host}: {error.strerror}"
-        raise Refused(502, f"{detail}; try again, or have its [network] announce fixed") from None
+        raise ProxyRefused(
+            502, f"{detail}; try again, or have its [network] announce fixed"
+        ) from None
 
 
 async def _resolve(
@@ -172,14 +176,14 @@ async def _resolve(
 
     if addresses := await trio.to_thread.run_sync(look_up, abandon_on_cancel=True, limiter=lookups):
         return addresses
-    raise Refused(403, f"expected a host on the public internet, got {host.decode()}")
+    raise ProxyRefused(403, f"expected a host on the public internet, got {host.decode()}")
 
 
 async def _connect(addresses: list[str], port: int) -> trio.SocketStream:
     for address in addresses:
         with suppress(OSError), trio.move_on_after(_CONNECT_TIMEOUT_S):
             return await trio.open_tcp_stream(address, port)
-    raise Refused(502, f"cannot connect to port {port} of {', '.join(addresses)}")
+    raise ProxyRefused(502, f"cannot connect to port {port} of {', '.join(addresses)}")
 
 
 async def _copy(source: trio.SocketStream, target: trio.SocketStream) -> None:

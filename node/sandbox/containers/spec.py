@@ -7,8 +7,8 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple, Protocol
 
 from econode.exec.formats.container_paths import HOME, is_system_path
-from econode.exec.formats.messages import Account
-from node.agents.work.limits import Limits
+from econode.exec.formats.messages import ImageUser
+from node.agents.work.limits import CallLimits
 from node.machine.priority import Priority
 from node.sandbox.confinement import NOBODY
 from node.sandbox.containers.fuse import FuseServer
@@ -28,7 +28,7 @@ class Mount(NamedTuple):
     target: str
 
 
-class Layer(NamedTuple):
+class OverlayLayer(NamedTuple):
     """The folders of an overlay that makes `mount` writable. All changes go to `upper`."""
 
     mount: Mount
@@ -109,13 +109,13 @@ class Spec:
     """A hostile tree that takes the place of the host's system. Nothing may change it meanwhile."""
     system: BuyerSystem | None = None
     """Takes that place likewise, unless there is an image."""
-    account: Account | None = None
+    account: ImageUser | None = None
     """The user of the image, if it has one."""
     home: str = HOME
     filled: Collection[str] = ()
     """The targets of those `caches` in which the image's files at the same path appear, too."""
     mounts: Sequence[Mount] = ()
-    layers: Sequence[Layer] = ()
+    layers: Sequence[OverlayLayer] = ()
     """They make some of `mounts` writable, count towards `disk_bytes`, and serve only once."""
     granted_folders: Collection[Mount] = ()
     """Those of `mounts` in which the owner's programs may have sockets and named pipes."""
@@ -125,7 +125,7 @@ class Spec:
     memory_bytes: int
     disk_bytes: int
     """The permitted growth of `folder` and `scratch` together."""
-    limits: Limits
+    limits: CallLimits
     priority: Priority
     has_network: bool = False
     list_own_hosts: ListHosts = tuple

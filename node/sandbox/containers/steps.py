@@ -30,7 +30,7 @@ _CHECKS_MAX = 3
 _START_SECONDS = 60.0
 
 
-class Step:
+class StartedStep:
     """A started step. The caller owns the descriptors `input` and `outputs`, which never block."""
 
     def __init__(self, processes: Processes) -> None:
@@ -97,7 +97,7 @@ class Steps:
         """The command for `start`. A mistake in it thus shows before anything is done."""
         return encode_script(render_exec(self._spec, argv, variables))
 
-    async def start_writing(self, files: Path, replaced: Collection[str]) -> Step:
+    async def start_writing(self, files: Path, replaced: Collection[str]) -> StartedStep:
         """Remove the `replaced` paths, and copy a folder of `make_folder` over the project.
 
         The container does that itself, since its processes could lead the node's writes astray.
@@ -117,9 +117,9 @@ class Steps:
         lines.append(f"{copy} && exit $code")
         return await self.start(encode_script(lines), has_input=False, is_merged=True)
 
-    async def start(self, command: bytes, has_input: bool, is_merged: bool) -> Step:
+    async def start(self, command: bytes, has_input: bool, is_merged: bool) -> StartedStep:
         name = str(next(self._numbers))
-        step = Step(self._processes)
+        step = StartedStep(self._processes)
         with ExitStack() as files, ExitStack() as on_failure:
 
             def locate(suffix: str) -> Path:

@@ -6,11 +6,15 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 
 TOP = -1
 """Stands for a listed tree's own folder, where others have the index of their entry."""
-_KINDS = {stat.S_IFDIR: Kind.FOLDER, stat.S_IFREG: Kind.FILE, stat.S_IFLNK: Kind.LINK}
+_KINDS = {
+    stat.S_IFDIR: EntryKind.FOLDER,
+    stat.S_IFREG: EntryKind.FILE,
+    stat.S_IFLNK: EntryKind.LINK,
+}
 
 
 class Tree(Protocol):
@@ -18,7 +22,7 @@ class Tree(Protocol):
 
     def list_names(self, folder: str) -> Iterable[str]: ...
 
-    def find_kind(self, path: str) -> Kind | None: ...
+    def find_kind(self, path: str) -> EntryKind | None: ...
 
     def read_link(self, path: str) -> str: ...
 
@@ -32,7 +36,7 @@ class DiskTree:
     def list_names(self, folder: str) -> Iterable[str]:
         return os.listdir(self._top + folder)
 
-    def find_kind(self, path: str) -> Kind | None:
+    def find_kind(self, path: str) -> EntryKind | None:
         try:
             return _KINDS.get(stat.S_IFMT(os.lstat(self._top + path).st_mode))
         except FileNotFoundError:
@@ -45,17 +49,17 @@ class DiskTree:
 class ListedTree:
     """The tree of a decoded manifest. Raises ValueError if that lacks the folder of an entry."""
 
-    def __init__(self, entries: Sequence[Entry]) -> None:
+    def __init__(self, entries: Sequence[ManifestEntry]) -> None:
         self.entries = entries
         self.children: dict[int, dict[bytes, int]] = {TOP: {}}
         """For each folder, the indexes of its entries by their names."""
         by_path = {b"": self.children[TOP]}
         for index, entry in enumerate(entries):
             folder, _, name = entry.path.rpartition(b"/")
-            if folder not in by_path or entry.kind is Kind.DELETED:
+            if folder not in by_path or entry.kind is EntryKind.DELETED:
                 raise ValueError(f"{entry.path[:80]!r} is in no listed folder")
             by_path[folder][name] = index
-            if entry.kind is Kind.FOLDER:
+            if entry.kind is EntryKind.FOLDER:
                 by_path[entry.path] = self.children[index] = {}
 
     def find_index(self, path: bytes) -> int | None:
@@ -68,10 +72,10 @@ class ListedTree:
         index = self.find_index(os.fsencode(folder))
         return map(os.fsdecode, () if index is None else self.children.get(index, ()))
 
-    def find_kind(self, path: str) -> Kind | None:
+    def find_kind(self, path: str) -> EntryKind | None:
         if (index := self.find_index(os.fsencode(path))) is None:
             return None
-        return Kind.FOLDER if index == TOP else self.entries[index].kind
+        return EntryKind.FOLDER if index == TOP else self.entries[index].kind
 
     def read_link(self, path: str) -> str:
         index = self.find_index(os.fsencode(path))
@@ -83,7 +87,7 @@ def has_mount_point(tree: Tree, path: str, is_folder: bool) -> bool:
     """Whether a tree has a folder or a regular file at a path, behind no link."""
     names = path.split("/")
     for depth in range(2, len(names) + 1):
-        expected = Kind.FOLDER if is_folder or depth < len(names) else Kind.FILE
+        expected = EntryKind.FOLDER if is_folder or depth < len(names) else EntryKind.FILE
         if tree.find_kind("/".join(names[:depth])) is not expected:
             return False
     return True

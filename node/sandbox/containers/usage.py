@@ -40,7 +40,7 @@ class EndedSession(NamedTuple):
     reason: str
 
 
-class Usage:
+class ContainerUsage:
     """A container's totals. A poll reads counters; a rarer survey walks page tables and files."""
 
     def __init__(self, spec: Spec, processes: Processes) -> None:

@@ -38,7 +38,7 @@ _WORD = re.compile(r"([a-z]*([A-Z][a-z]{2,})*|[A-Z]{1,8}|PyPI)[0-9]{0,4}")
 _INDEX_NAME = re.compile(r"^[\w.-]+=")
 
 
-class Source(NamedTuple):
+class PackageSource(NamedTuple):
     """An index, or with `is_flat` a folder or page of wheels. The default one replaces PyPI."""
 
     url: str
@@ -62,7 +62,7 @@ def has_credentials(url: str) -> bool:
     return not all(map(_WORD.fullmatch, words))
 
 
-def list_sources() -> list[Source]:
+def list_sources() -> list[PackageSource]:
     """All places in which the owner's uv seeks wheels, the default index last. Raises Error."""
     try:
         return _list_sources()
@@ -71,7 +71,7 @@ def list_sources() -> list[Source]:
         raise Error("invalid-config", detail, remedy="see `uv pip list`") from None
 
 
-def _list_sources() -> list[Source]:
+def _list_sources() -> list[PackageSource]:
     command, variables = package_index.make_command("install")
     tables = package_index.read_uv_settings()
     sources = list(_read_variables(variables))
@@ -87,30 +87,32 @@ def _list_sources() -> list[Source]:
     defaults = [source for source in sources if source.is_default]
     indexes = (index for _, table in tables for index in table.get("index", ()))
     if not any(index.get("default") for index in indexes):  # an explicit one also turns PyPI off
-        defaults.append(Source(_PYPI, is_default=True))
+        defaults.append(PackageSource(_PYPI, is_default=True))
     return [*links, *extras, *defaults[:1]]
 
 
-def _read_variables(variables: Mapping[str, str]) -> Iterator[Source]:
+def _read_variables(variables: Mapping[str, str]) -> Iterator[PackageSource]:
     for url in filter(None, variables.get("UV_FIND_LINKS", "").split(",")):
-        yield Source(url.strip(), is_flat=True)
+        yield PackageSource(url.strip(), is_flat=True)
     for name in ("UV_INDEX", "UV_EXTRA_INDEX_URL"):
         for entry in variables.get(name, "").split():
-            yield Source(_INDEX_NAME.sub("", entry))
+            yield PackageSource(_INDEX_NAME.sub("", entry))
     for name in ("UV_DEFAULT_INDEX", "UV_INDEX_URL"):
         if entry := variables.get(name, "").strip():
-            yield Source(_INDEX_NAME.sub("", entry), is_default=True)
+            yield PackageSource(_INDEX_NAME.sub("", entry), is_default=True)
 
 
-def _read_table(table: Mapping[str, Any]) -> Iterator[Source]:
+def _read_table(table: Mapping[str, Any]) -> Iterator[PackageSource]:
     for url in table.get("find-links", ()):
-        yield Source(url, is_flat=True)
+        yield PackageSource(url, is_flat=True)
     for index in table.get("index", ()):
         if not index.get("explicit"):
-            yield Source(index["url"], index.get("format") == "flat", bool(index.get("default")))
-    yield from map(Source, table.get("extra-index-url", ()))
+            yield PackageSource(
+                index["url"], index.get("format") == "flat", bool(index.get("default"))
+            )
+    yield from map(PackageSource, table.get("extra-index-url", ()))
     if url := table.get("index-url"):
-        yield Source(url, is_default=True)
+        yield PackageSource(url, is_default=True)
 
 
 def make_environment(variables: Mapping[str, str], home: Path) -> dict[str, str]:

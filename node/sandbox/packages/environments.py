@@ -67,7 +67,7 @@ class _Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class BuildPlan:
     """How to build an environment: first its missing `parts`, by name, and then `fill`."""
 
     parts: Mapping[str, Fill]
@@ -78,7 +78,7 @@ class Plan:
 
 @dataclass(slots=True)
 class _Build:
-    plan: Plan
+    plan: BuildPlan
     ended: trio.Event = field(default_factory=trio.Event)
     failure: str = "the node is stopping"
 
@@ -169,8 +169,8 @@ class Environments:
         async def fill(target: Path) -> None:
             await trio.to_thread.run_sync(self.link_wheels, lock, with_credentials, target)
 
-        def plan() -> Plan:
-            return Plan(self.plan_wheels(lock, executable, with_credentials), fill)
+        def plan() -> BuildPlan:
+            return BuildPlan(self.plan_wheels(lock, executable, with_credentials), fill)
 
         name = wheels.name_in_cache(lock.encode(), with_credentials)
         async with self.hold_folder(name, plan) as packages:
@@ -181,7 +181,7 @@ class Environments:
 
     @asynccontextmanager
     async def hold_folder(
-        self, name: str, plan: Callable[[], Plan], report: ReportProgress = lambda *_: None
+        self, name: str, plan: Callable[[], BuildPlan], report: ReportProgress = lambda *_: None
     ) -> AsyncIterator[Path]:
         """Protect the environment with this hex digest, built if necessary. Raises RunFailed.
 
@@ -297,14 +297,14 @@ class Environments:
                 del self._builds[path]
                 build.ended.set()
 
-    async def _build(self, path: Path, plan: Plan) -> None:
+    async def _build(self, path: Path, plan: BuildPlan) -> None:
         names = [*plan.parts, *plan.later_parts]
         with ExitStack() as stack:
             for folder in (path, *(self._parts / name for name in names)):
                 stack.enter_context(self.protect(folder))
             await self._fill_and_commit(path, partial(self._install, plan), names)
 
-    async def _install(self, plan: Plan, target: Path) -> None:
+    async def _install(self, plan: BuildPlan, target: Path) -> None:
         waiting = list(plan.parts.items())
         failures: list[Exception] = []
 

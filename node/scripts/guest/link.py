@@ -53,7 +53,7 @@ HEAD = b"\0asm\1\0\0\0"
 Sections = dict[int, bytes]
 
 
-class Reader:
+class WasmReader:
     def __init__(self, data: bytes) -> None:
         self.data, self.at = data, 0
 
@@ -87,13 +87,13 @@ class Reader:
         return source, name, self.data[start : self.at]
 
 
-def read_list[T](section: bytes, read: Callable[[Reader], T]) -> list[T]:
-    reader = Reader(section)
+def read_list[T](section: bytes, read: Callable[[WasmReader], T]) -> list[T]:
+    reader = WasmReader(section)
     return [read(reader) for _ in range(reader.number())]
 
 
 def read_sections(binary: bytes) -> list[tuple[int, bytes]]:
-    reader, found = Reader(binary[len(HEAD) :]), []
+    reader, found = WasmReader(binary[len(HEAD) :]), []
     while reader.at < len(reader.data):
         found.append((reader.number(), reader.sized()))
     return [(kind, content) for kind, content in found if kind != CUSTOM]
@@ -130,7 +130,7 @@ def point_imports(importer: str, module: Sections, providers: dict[str, str]) ->
             source = BETWEEN.name
         return write_sized(source.encode()) + write_sized(name.encode()) + kind
 
-    imports = read_list(module.get(IMPORTS, b"\0"), Reader.imported)
+    imports = read_list(module.get(IMPORTS, b"\0"), WasmReader.imported)
     if imports:
         module[IMPORTS] = write_list(resolve(*each) for each in imports)
 
@@ -139,12 +139,12 @@ def add_frames(module: Sections) -> None:
     """CPython bounds recursion by watching the stack in linear memory. Functions that watch it
     without using any of it would recurse until the machine's stack ends, which is at
     another depth on each processor. Each moves behind a wrapper that takes a frame."""
-    imports = read_list(module[IMPORTS], Reader.imported)
+    imports = read_list(module[IMPORTS], WasmReader.imported)
     pointer = [name for _, name, kind in imports if kind[0] == GLOBAL].index("__stack_pointer")
     imported = sum(kind[0] == FUNCTION for *_, kind in imports)
-    parameters = read_list(module[TYPES], Reader.parameters)
-    types = read_list(module[FUNCTIONS], Reader.number)
-    bodies = read_list(module[CODE], Reader.sized)
+    parameters = read_list(module[TYPES], WasmReader.parameters)
+    types = read_list(module[FUNCTIONS], WasmReader.number)
+    bodies = read_list(module[CODE], WasmReader.sized)
     reads = bytes([GLOBAL_GET, pointer | 0x80, 0x80, 0x80, 0x80, 0])  # as the linker pads it
 
     def move(how: int) -> list[int]:
@@ -167,7 +167,7 @@ def main(component: Path, target: Path) -> None:
     add_frames(modules[PYTHON])
     providers: dict[str, str] = {}
     for name in (*MODULES[2:-1], MAIN):  # the first library wins; the main module only forwards
-        for export, _ in read_list(modules[name][EXPORTS], Reader.export):
+        for export, _ in read_list(modules[name][EXPORTS], WasmReader.export):
             providers.setdefault(export, name)
     with tempfile.TemporaryDirectory() as folder:
         command = ["wasm-merge", *FEATURES, "--rename-export-conflicts", "-o", str(target)]
@@ -177,7 +177,7 @@ def main(component: Path, target: Path) -> None:
             command += [f"{folder}/{name}", name]
         subprocess.run([*command, str(BETWEEN), BETWEEN.name], check=True)
     merged = dict(read_sections(target.read_bytes()))
-    exports = dict(read_list(merged[EXPORTS], Reader.export))
+    exports = dict(read_list(merged[EXPORTS], WasmReader.export))
     merged[EXPORTS] = write_list(write_sized(name.encode()) + exports[name] for name in KEPT)
     write_module(target, merged)
     # Addresses become constants, and what nothing calls goes.

@@ -22,7 +22,7 @@ from node.tasks.commands.files import read_file_size
 if TYPE_CHECKING:
     from econode.tasks.record import InputLocation
     from node.client.client import NodeClient
-    from node.client.unanswered import Note
+    from node.client.unanswered import UnansweredRequest
 
 FOLDER = "batches"
 RESUMABLE_SECONDS_MAX = 30 * 24 * 3_600
@@ -35,12 +35,12 @@ of many inputs, and that task's id.
 """
 
 
-class Batch:
+class InputBatch:
     """The input files of one submission. `is_begun` says that tasks may have been opened for them,
     and `has_succeeded` that no task has failed.
     """
 
-    def __init__(self, files: Sequence[Path], note: Note) -> None:
+    def __init__(self, files: Sequence[Path], note: UnansweredRequest) -> None:
         self.files = files
         self.note = note
         self.is_begun = note.asked_at is not None
@@ -110,9 +110,9 @@ def _count_items(client: NodeClient, task_id: str) -> int:
 
 
 @contextlib.contextmanager
-def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[Batch]:
-    """Yield the `Batch` for a command, with the note of an earlier run of that command if there is
-    one. Runs are matched by the repr of `command`.
+def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[InputBatch]:
+    """Yield the `InputBatch` for a command, with the note of an earlier run of that command if
+    there is one. Runs are matched by the repr of `command`.
 
     The note is removed at the end of the block, unless the command should be resumable: it was
     interrupted after opening tasks, or some tasks failed.
@@ -121,7 +121,7 @@ def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[B
 
     digest = hashlib.sha256(ascii(command).encode()).hexdigest()
     with Unanswered(home, FOLDER, RESUMABLE_SECONDS_MAX).take(digest) as note:
-        batch = Batch(files, note)
+        batch = InputBatch(files, note)
         try:
             yield batch
             note.is_answered = batch.has_succeeded

@@ -127,7 +127,7 @@ def _check_input_file(file: Path, any_size: bool) -> None:
 
 
 @dataclass(slots=True)
-class Sent:
+class SentInputs:
     """Records how many input files have been submitted as tasks, and the error that stopped the
     rest.
 
@@ -142,7 +142,7 @@ class Sent:
 
 
 def tell_part(
-    sent: Sent, files: Sequence[Path], skipped: int, json: bool, is_noted: bool = False
+    sent: SentInputs, files: Sequence[Path], skipped: int, json: bool, is_noted: bool = False
 ) -> NoReturn:
     """Report a partial submission, and end the command.
 

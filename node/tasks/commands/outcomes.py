@@ -16,7 +16,7 @@ from node.commands.common import hint, make_printable, render_table, shorten, sh
 from node.commands.progress import show_transfer
 from node.tasks.commands.files import find_returned_file
 from node.tasks.commands.inputs import summarize_paths
-from node.tasks.commands.reading import Results
+from node.tasks.commands.reading import ResultReader
 
 if TYPE_CHECKING:
     from econode.formats.file_list import NamedFile
@@ -54,7 +54,7 @@ class Saved:
         self._path = folder
         self._paid = frozenset(paid)
         self._saved_paths: dict[int, str] = {}
-        self._results = Results()
+        self._results = ResultReader()
         self._names = [
             file.relative_to(above)
             if above is not None and file.is_relative_to(above)

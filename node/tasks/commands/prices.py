@@ -12,11 +12,11 @@ from node.text.shell import repeat_command
 if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.schemas.tasks import Task
-    from node.tasks.commands.verdicts import Terms
+    from node.tasks.commands.verdicts import SubmissionTerms
 
 
 def check_before_paying(
-    client: NodeClient, terms: Terms, count: int, as_json: bool = False, size: int = 0
+    client: NodeClient, terms: SubmissionTerms, count: int, as_json: bool = False, size: int = 0
 ) -> bool:
     """Check a submission before any fee is paid. Returns whether checkers will run the work again.
 

@@ -32,7 +32,7 @@ class Statuses:
         return self._packs[pack][int(number)]
 
 
-class Results:
+class ResultReader:
     """The results of tasks and items. It keeps the results of the last pack that it read."""
 
     def __init__(self) -> None:

@@ -1,10 +1,10 @@
 """Submits the input files of `econode task submit` as a job (a group of tasks that the node tracks
 together), and shows the outcome.
 
-`Batch` identifies the files, so that a repeated command resumes its job. `Feeder` submits them at
-the pace that `Scheduler` sets, and may put many into one task (a pack). `JobRecord` reports the
-job's progress to the node. A "command with files" is a capability that takes a large file, which is
-uploaded separately. With `--funded-by`, credits first travel from another committee.
+`InputBatch` identifies the files, so that a repeated command resumes its job. `Feeder` submits them
+at the pace that `TaskScheduler` sets, and may put many into one task (a pack). `JobAttempt` reports
+the job's progress to the node. A "command with files" is a capability that takes a large file,
+which is uploaded separately. With `--funded-by`, credits first travel from another committee.
 """
 
 from collections.abc import Sequence
@@ -19,16 +19,16 @@ from econode.client.transport import finish, iterate
 from econode.errors import Error, Refused
 from econode.outcomes import OpenTask
 from econode.tasks.driver import drive, submit_all
-from econode.tasks.feeder import REQUEST_BYTES_MAX, TASKS_PER_REQUEST, Feeder, Item, Parcel
-from econode.tasks.record import JobRecord
-from econode.tasks.scheduler import AHEAD, Pace, Scheduler
+from econode.tasks.feeder import REQUEST_BYTES_MAX, TASKS_PER_REQUEST, BatchItem, Feeder, TaskInputs
+from econode.tasks.record import JobAttempt
+from econode.tasks.scheduler import AHEAD, SchedulingOptions, TaskScheduler
 from node.client.client import NodeClient
 from node.client.http import explain
 from node.commands.common import MAIN, hint, open_client, open_home, render_table, shorten, show
 from node.problem import Problem
 from node.schemas.tasks import Task, TaskRequest
 from node.tasks.commands import funding
-from node.tasks.commands.batch import Batch, open_batch
+from node.tasks.commands.batch import InputBatch, open_batch
 from node.tasks.commands.files import (
     Uploads,
     encode_params,
@@ -37,7 +37,7 @@ from node.tasks.commands.files import (
 )
 from node.tasks.commands.inputs import (
     RERUN_HINT,
-    Sent,
+    SentInputs,
     find_files,
     read_file,
     tell_part,
@@ -45,10 +45,10 @@ from node.tasks.commands.inputs import (
 from node.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
 from node.tasks.commands.prices import check_before_paying, tell_unwanted
 from node.tasks.commands.reading import Statuses
-from node.tasks.commands.verdicts import Terms
+from node.tasks.commands.verdicts import SubmissionTerms
 from node.tasks.commands.wait import (
-    Progress,
     TaskProgressWatcher,
+    WaitProgress,
     tell_goes_on,
     warn_may_be_submitted,
 )
@@ -71,7 +71,9 @@ class SubmitSettings(NamedTuple):
     json: bool
 
 
-def run(terms: Terms, settings: SubmitSettings, committee: str | None, home: Path | None) -> None:
+def run(
+    terms: SubmissionTerms, settings: SubmitSettings, committee: str | None, home: Path | None
+) -> None:
     """Submit the files; exit with 1 if a task failed. Without a `committee`, the node may choose
     among several."""
     target = MAIN if committee is None else committee
@@ -105,9 +107,9 @@ class _Submission:
     def __init__(
         self,
         client: NodeClient,
-        terms: Terms,
+        terms: SubmissionTerms,
         settings: SubmitSettings,
-        batch: Batch,
+        batch: InputBatch,
         file_params: bytes | None,
     ) -> None:
         self._client = client
@@ -117,8 +119,8 @@ class _Submission:
         self._batch = batch
         self._files = batch.files
         self._json = settings.json
-        self._progress = Progress("submitting", len(batch.files))
-        self._sent = Sent()
+        self._progress = WaitProgress("submitting", len(batch.files))
+        self._sent = SentInputs()
         self._uploads = Uploads(client, batch.files, terms.sealed, self._progress.set_note)
         self._task_ids: dict[int, str] = {}
         self._ended: dict[int, Task] = {}
@@ -156,7 +158,7 @@ class _Submission:
         total = len(self._files)
         name = settings.name or terms.capability
         order = {"name": name, "key": batch.note.key, "total": total, "budget": settings.budget}
-        record = JobRecord(client.caller, self._print_once, kind="submit", **order)
+        record = JobAttempt(client.caller, self._print_once, kind="submit", **order)
         if batch.is_begun:
             finish(record.open())
         paid_files = batch.find_submitted(client, record.earlier_tasks)
@@ -174,7 +176,7 @@ class _Submission:
         # Put several inputs into one task only if checkers verify the results. An unchecked result
         # must be accepted by the owner, one by one, and so needs a task of its own.
         may_pack = is_checked and total > AHEAD and not settings.hurry
-        pace = Pace(may_pack)
+        pace = SchedulingOptions(may_pack)
         request = {"budget": terms.budget, "duration_ms": terms.duration_ms}
         feeder = Feeder(
             client.caller,
@@ -187,7 +189,7 @@ class _Submission:
             anywhere=in_any_committee,
             hurry=settings.hurry,
         )
-        feeder.join(record, Scheduler(pace), batch.compute_mark)
+        feeder.join(record, TaskScheduler(pace), batch.compute_mark)
         feeder.count_uploaded_bytes = lambda: self._uploads.done
         feeder.on_notice = self._on_notice
         was_begun = batch.is_begun
@@ -218,7 +220,7 @@ class _Submission:
             for parcel in iterate(submit_all(feeder)):
                 self._progress.advance(len(self._note_opened(parcel)))
 
-    def _submit_and_wait(self, feeder: Feeder[int], record: JobRecord) -> None:
+    def _submit_and_wait(self, feeder: Feeder[int], record: JobAttempt) -> None:
         client = self._client
         progress = self._progress
         watch = TaskProgressWatcher(client, progress)
@@ -241,9 +243,9 @@ class _Submission:
                     self._note_opened(event)
                     watch.phases.add(event.task)
 
-    def _note_opened(self, parcel: Parcel[int] | OpenTask) -> dict[int, str]:
+    def _note_opened(self, parcel: TaskInputs[int] | OpenTask) -> dict[int, str]:
         """Record and return the task id of each of the parcel's files, by the file's number."""
-        items: Sequence[Item[Any]] = parcel.inputs
+        items: Sequence[BatchItem[Any]] = parcel.inputs
         names = {
             item.number: f"{parcel.task}.{index}" if len(parcel.inputs) > 1 else parcel.task
             for index, item in enumerate(items)

@@ -68,8 +68,8 @@ from node.tasks.commands.verdicts import (
     QuestionsOption,
     SealedOption,
     SkipOption,
+    SubmissionTerms,
     TaskArgument,
-    Terms,
     ToleranceOption,
     VerificationOption,
     VotersOption,
@@ -194,7 +194,9 @@ def submit(
         wrong_cost=wrong_cost,
         **parse_placement(needs, avoid),
     )
-    terms = Terms(capability, budget, parse_deadline(deadline), options, funded_by, sealed)
+    terms = SubmissionTerms(
+        capability, budget, parse_deadline(deadline), options, funded_by, sealed
+    )
     wait = wait or out is not None
     settings = SubmitSettings(
         inputs or [], folder, skip, out, force, param or [], wait, hurry, name, job_budget, json

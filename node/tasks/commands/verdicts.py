@@ -258,7 +258,7 @@ PaidOption = Annotated[
 ]
 
 
-class Terms(NamedTuple):
+class SubmissionTerms(NamedTuple):
     """The settings shared by all tasks of one submission: the kind of task to run (its capability),
     the budget and further options."""
 

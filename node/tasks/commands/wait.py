@@ -19,12 +19,12 @@ class TaskProgressWatcher:
     which the tasks' states are derived.
     """
 
-    def __init__(self, client: NodeClient, progress: Progress) -> None:
-        from econode.tasks.follower import Follower
+    def __init__(self, client: NodeClient, progress: WaitProgress) -> None:
+        from econode.tasks.follower import TaskFollower
 
         for halt in client.status().halts:
             hint(f"halted: {tell_halt(halt)}", False)
-        self.follower = Follower(client.caller, self._on_fact, is_whole=True)
+        self.follower = TaskFollower(client.caller, self._on_fact, is_whole=True)
         self.phases = Phases(())
         self._progress = progress
 
@@ -50,7 +50,7 @@ def wait(client: NodeClient, waiting: set[str], start: int) -> None:
     from econode.outcomes import OpenTask
     from node.client.http import explain
 
-    with Progress("opened", len(waiting)) as progress, explain():
+    with WaitProgress("opened", len(waiting)) as progress, explain():
         watch = TaskProgressWatcher(client, progress)
         for task in waiting:
             watch.phases.add(task)
@@ -77,7 +77,7 @@ def warn_may_be_submitted() -> None:
     hint("tasks that were being submitted may keep running; see `econode task list`", False)
 
 
-class Progress:
+class WaitProgress:
     """Shows progress on standard error: a bar on a terminal, otherwise occasional lines if there
     are several tasks."""
 
@@ -102,7 +102,7 @@ class Progress:
             self._bar = rich.progress.Progress(*columns, console=console, transient=True)
             self._task = self._bar.add_task(text, total=total, note="")
 
-    def __enter__(self) -> Progress:
+    def __enter__(self) -> WaitProgress:
         if self._bar is not None:
             self._bar.start()
         self._token = SHOW_BESIDE_BAR.set(self.set_note)

@@ -13,7 +13,7 @@ from node.commands.reading import parse_duration
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.tasks.commands.verdicts import Terms
+    from node.tasks.commands.verdicts import SubmissionTerms
 
 SellerOption = Annotated[
     str | None,
@@ -41,7 +41,7 @@ def parse_wish_options(
 
 def await_seller(
     connect: Callable[[], NodeClient],
-    terms: Terms,
+    terms: SubmissionTerms,
     wait_ms: int,
     specification: str,
     as_json: bool,

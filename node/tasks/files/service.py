@@ -20,7 +20,7 @@ from econode.formats.file_list import FILES_MAX, LABEL, NamedFile
 from econode.formats.pack_format import decode_items
 from identity.errors import InvalidSeal
 from identity.file_sealing import compute_sealed_size, is_sealed_file, join_keys
-from node.network.replication.file_store import NoRoom, read_pieces
+from node.network.replication.file_store import FileStoreFull, read_pieces
 from node.network.replication.file_transfers import FileUnavailable
 from node.pages import cut_page
 from node.place import NodeContext, Place
@@ -262,7 +262,7 @@ def _check_sealed(file: NamedFile, head: bytes, is_task_sealed: bool) -> None:
 def _errors_as_problems(failure: str) -> Iterator[None]:
     try:
         yield
-    except NoRoom as error:
+    except FileStoreFull as error:
         remedy = "raise [storage] file_store_bytes_max, free disk space, or let open tasks end"
         raise Problem("no-room", f"{failure}: {error}", remedy=remedy, status=413) from None
     except FileUnavailable as error:

@@ -15,7 +15,7 @@ _LABELS = ("committee", "capability")
 FEATURE = Feature(
     handlers=SellerRecordHandlers,
     per_node=(
-        outvoted.Outvoted,
+        outvoted.OutvotedSellers,
         seller_records.SellerRecords,
         HearsayReader,
         RatingBook,

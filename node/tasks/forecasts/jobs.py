@@ -12,12 +12,12 @@ from node.tasks.forecasts.service import Forecasts
 from protocols.agents.workload import PREFETCH_MS
 from protocols.ledger.sampling import SAMPLE_ONE_IN
 from protocols.ledger.task_rules.packs import is_packable
-from protocols.tasks.quotes import Supply
-from protocols.tasks.task_plan import Demand, TaskPlan, estimate_award_price
+from protocols.tasks.quotes import SellerSupply
+from protocols.tasks.task_plan import TaskDemand, TaskEstimate, estimate_award_price
 
 
 def forecast_job(
-    place: Place, supply: Supply, demand: Demand, plan: TaskPlan, size: int
+    place: Place, supply: SellerSupply, demand: TaskDemand, plan: TaskEstimate, size: int
 ) -> JobForecast:
     """Forecast `demand.count` tasks with inputs of `size` bytes; times need earlier such tasks."""
     books = place.chain.state.books
@@ -78,7 +78,7 @@ def _describe_shortfall(credits: int, count: int, available: int) -> str:
 
 
 def _estimate_least_cost(
-    supply: Supply, demand: Demand, plan: TaskPlan, size: int, checks_per_task: float
+    supply: SellerSupply, demand: TaskDemand, plan: TaskEstimate, size: int, checks_per_task: float
 ) -> int | None:
     """Return the least that the job will cost, in credits. Returns None if the price is unknown, or
     depends on a run time that is unknown.

@@ -18,7 +18,7 @@ from node.logger.lines import about
 from node.pbft.listeners import Woken
 from node.place import NodeContext, Place
 from protocols.bounded import put_newest
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks.shunning import add_avoided
 
 logger = logging.getLogger("econode.agent")
@@ -28,7 +28,7 @@ SELLERS_MAX = 256
 FILE_BYTES_MAX = 1 << 16
 
 
-class Outvoted:
+class OutvotedSellers:
     """The outvoted sellers, stored in `outvoted.json` by PeerId with the time of the last loss."""
 
     def __init__(self, node: NodeContext) -> None:
@@ -99,14 +99,15 @@ class Outvoted:
 
 
 class OutvotedListener(Woken):
-    """Reports to `Outvoted` the sellers that lose a vote in this node's tasks of one committee."""
+    """Reports to `OutvotedSellers` the sellers that lose a vote in this node's tasks of one
+    committee."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()
         self._place = place
-        self._outvoted = place.services[Outvoted]
+        self._outvoted = place.services[OutvotedSellers]
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         for fact in executed.find(SpotChecked, facts.Outvoted, facts.Slashed):
             match fact:
                 case SpotChecked():
@@ -117,7 +118,7 @@ class OutvotedListener(Woken):
                 ) if self._is_own_task(task, executed):
                     self._outvoted.add(seller, executed.time_ms, task)
 
-    def _is_own_task(self, task: bytes, executed: Executed) -> bool:
+    def _is_own_task(self, task: bytes, executed: BatchToStore) -> bool:
         """Whether this node opened the task, which may have ended in this batch."""
         me = self._place.node.key.public
         if (open_task := self._place.chain.state.books.tasks.get(task)) is not None:

@@ -21,7 +21,7 @@ from node.machine.json_files import read_json, write_json
 from node.place import NodeContext
 from node.problem import Problem
 from node.tasks.forecasts.inviters import Inviters, trace_inviters
-from node.tasks.forecasts.outvoted import Outvoted
+from node.tasks.forecasts.outvoted import OutvotedSellers
 from protocols.bounded import put_newest
 from protocols.tasks.shunning import SHUN_MS
 
@@ -32,7 +32,7 @@ _SAVE_SECONDS = 30.0
 _EFFECT_OF_DAMAGE = "all sellers are checked like new ones"
 
 
-class SellerRecord(NamedTuple):
+class HonestyRecord(NamedTuple):
     """What this node knows about a seller's honesty.
 
     `passed` counts the results that passed a check since the seller was last doubted, or it or one
@@ -72,7 +72,7 @@ class SellerRecords:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._outvoted = node.services[Outvoted]
+        self._outvoted = node.services[OutvotedSellers]
         self._path = node.home.path / FILE_NAME
         self._entries: dict[bytes, _Entry] = {}
         self._inviters: dict[bytes, Inviters] = {}
@@ -82,7 +82,7 @@ class SellerRecords:
         self._has_unsaved_changes = False
         self._file_error = ""
 
-    def read(self, seller: bytes) -> SellerRecord:
+    def read(self, seller: bytes) -> HonestyRecord:
         """Return the seller's record, without I/O.
 
         The first call for a seller starts a background search for its inviters. Until that search
@@ -94,7 +94,7 @@ class SellerRecords:
         entry = self._compute_current_entry(seller)
         outvoted_ms = self._outvoted.get_time_ms(seller)
         is_avoided = outvoted_ms is not None and read_clock_ms() < outvoted_ms + SHUN_MS
-        return SellerRecord(entry.passed, entry.blamed is not None, is_avoided)
+        return HonestyRecord(entry.passed, entry.blamed is not None, is_avoided)
 
     def note_passed(self, seller: bytes, count: int) -> None:
         """Count `count` results of the seller that passed a check."""
@@ -124,7 +124,7 @@ class SellerRecords:
             self._put(seller, replace(entry, forgiven_ms=entry.counted_after_ms, blamed=None))
             await self._save()
 
-    async def read_all(self) -> dict[bytes, tuple[SellerRecord, bytes | None]]:
+    async def read_all(self) -> dict[bytes, tuple[HonestyRecord, bytes | None]]:
         """Return each known seller's record, with the account that makes the seller a suspect.
         Raises LedgerError."""
         sellers = dict.fromkeys([*self._entries, *self._outvoted.list_sellers()])

@@ -17,9 +17,9 @@ from node.place import Place
 from node.service_set import Sample
 from protocols.ledger.eligibility import list_eligible
 from protocols.pbft.clock import STALE_MS_MAX
-from protocols.step import Executed
-from protocols.tasks.forecast.history import INTERVAL_MS, KINDS, CapabilityStats, History
-from protocols.tasks.quotes import Supply
+from protocols.step import BatchToStore
+from protocols.tasks.forecast.history import INTERVAL_MS, KINDS, CapabilityStats, TaskStatistics
+from protocols.tasks.quotes import SellerSupply
 
 REPLAYED_FACTS_MAX = 1_000
 """How many of the newest facts (ledger events) of each kind are read back at startup."""
@@ -38,11 +38,11 @@ class Forecasts(Woken):
         super().__init__()
         self._place = place
         self._me = place.node.key.public
-        self._history = History(self._me)
+        self._history = TaskStatistics(self._me)
 
     async def load(self) -> None:
         ledger = self._place.node.ledger
-        history = History(self._me)
+        history = TaskStatistics(self._me)
         rows = []
         for kind in KINDS:
             tag = str(kind.__struct_config__.tag)
@@ -74,7 +74,7 @@ class Forecasts(Woken):
                     busy_workers += needed_workers / max(1, len(sellers))
             place.node.executor.keep_workers(ceil(busy_workers))
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         if facts := executed.find(*KINDS):
             self._history.apply(facts, self._estimate_execution_ms(executed.time_ms))
 
@@ -88,7 +88,7 @@ class Forecasts(Woken):
     def add_run_time(
         self,
         terms: TaskTerms,
-        supply: Supply,
+        supply: SellerSupply,
         capability: bytes,
         size: int | None,
         named_us: int = 0,

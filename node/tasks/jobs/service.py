@@ -30,7 +30,7 @@ from econode.schemas.jobs import (
 )
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.grants import purse
 from node.grants.book import GrantBook
 from node.grants.makers import check_maker
@@ -47,7 +47,7 @@ from node.tasks.jobs.meanings import (
     explain_capability_change,
 )
 from node.tasks.jobs.settling import Settling
-from node.tasks.jobs.store import FILE, Job, JobRecord, JobStore, TaskEntry
+from node.tasks.jobs.store import FILE, JobRecord, JobStore, TaskEntry, TrackedJob
 from protocols.bounded import put_newest
 from protocols.calls.rates import round_up
 from protocols.ledger.operations.tasks import CancelTask
@@ -74,10 +74,10 @@ class Jobs:
         """By job id: the function that cancels a job which the node itself runs, such as a graph.
         For these jobs `cancel` calls that function, instead of cancelling the tasks itself.
         """
-        self.keepers: list[Callable[[Job], bool]] = []
+        self.keepers: list[Callable[[TrackedJob], bool]] = []
         """Functions that say whether a job must stay at any age, as for its unread results."""
-        self._jobs: dict[bytes, Job] = {}
-        self._runs: dict[str, Job] = {}
+        self._jobs: dict[bytes, TrackedJob] = {}
+        self._runs: dict[str, TrackedJob] = {}
         self._cancels_sent: dict[tuple[str, int], None] = {}
         self._load_error: Problem | None = None
 
@@ -92,7 +92,7 @@ class Jobs:
             for entry in job.open.values():
                 self.settling.follow(job, entry)
 
-    async def rewind(self, cut: Cut) -> None:
+    async def rewind(self, cut: HistoryCut) -> None:
         for job in list(self._jobs.values()):
             await self.settling.rewind(job, cut)
         await self._store.flush()
@@ -159,7 +159,9 @@ class Jobs:
             after = page[-1].number if page else after
         self._store.put(record.id, record)
 
-    def check_meanings(self, job: Job, requested: Iterable[tuple[CapabilityName, bytes]]) -> None:
+    def check_meanings(
+        self, job: TrackedJob, requested: Iterable[tuple[CapabilityName, bytes]]
+    ) -> None:
         """Raise Problem if a name resolves to another capability than in the job's earlier tasks.
 
         `requested` pairs each requested name with the id that it resolves to now. A name that has
@@ -181,7 +183,7 @@ class Jobs:
                 self._store.put(record.id, record)
                 raise explain_capability_change(named.name, earlier_id, current_id)
 
-    def begin(self, id_: bytes, grant: int | None, order: JobOrder) -> Job:
+    def begin(self, id_: bytes, grant: int | None, order: JobOrder) -> TrackedJob:
         """Create the job if it is new, and make `order` its current attempt. Raises Problem."""
         if self._load_error:
             raise self._load_error
@@ -194,7 +196,7 @@ class Jobs:
             self._forget_old(grant, now_ms)
             number = next((newest.record.number + 1 for newest in reversed(self._jobs.values())), 1)
             record = JobRecord(id_, number, grant, order, report, now_ms, now_ms, (now_ms, 0))
-            job = self._jobs[id_] = Job(record, {}, trio.Lock())
+            job = self._jobs[id_] = TrackedJob(record, {}, trio.Lock())
         elif (record := job.record).order.run != order.run:
             del self._runs[record.order.run]
             if order.budget is None:
@@ -252,7 +254,7 @@ class Jobs:
         return job.describe(read_clock_ms())
 
     def note_direct(
-        self, job: Job, seller: str, calls: int, run_ms: int = 0, price: int = 0
+        self, job: TrackedJob, seller: str, calls: int, run_ms: int = 0, price: int = 0
     ) -> None:
         """Add direct calls at `seller` to a job's record: their number, their run time, and their
         `price` in millionths of a credit.
@@ -271,22 +273,22 @@ class Jobs:
         if record.id in self._jobs:
             self._store.put(record.id, record)
 
-    def get_own(self, prefix: str) -> Job:
+    def get_own(self, prefix: str) -> TrackedJob:
         """A job that the request's token may act on. Raises Problem."""
         _check_own(job := self._find(prefix))
         return job
 
-    def save(self, job: Job) -> None:
+    def save(self, job: TrackedJob) -> None:
         job.record.changed_ms = read_clock_ms()
         self._store.put(job.record.id, job.record)
 
-    def note_detached(self, job: Job, is_detached: bool) -> None:
+    def note_detached(self, job: TrackedJob, is_detached: bool) -> None:
         """Complete the record of a command that release 0.4.0 has started."""
         if job.record.is_detached is None and job.record.id in self._jobs:
             job.record.is_detached = is_detached
             self._store.put(job.record.id, job.record)
 
-    def note_output_read(self, job: Job) -> None:
+    def note_output_read(self, job: TrackedJob) -> None:
         """Unlike `save`, this leaves the time of the job's last change, which shows its end."""
         if job.record.id in self._jobs:
             job.record.is_output_read = True
@@ -295,13 +297,13 @@ class Jobs:
     async def flush(self) -> None:
         await self._store.flush()
 
-    def find(self, id_: bytes) -> Job | None:
+    def find(self, id_: bytes) -> TrackedJob | None:
         return self._jobs.get(id_)
 
-    def list_newest(self) -> Iterable[Job]:
+    def list_newest(self) -> Iterable[TrackedJob]:
         return reversed(self._jobs.values())
 
-    def get_run(self, run: str) -> Job:
+    def get_run(self, run: str) -> TrackedJob:
         """The job whose current attempt has the id `run`. Raises Problem."""
         if run not in self._runs:
             detail = "another program has resumed this job, or the node has forgotten it"
@@ -311,7 +313,7 @@ class Jobs:
         return self._runs[run]
 
     @asynccontextmanager
-    async def admit(self, run: str | None) -> AsyncIterator[Job | None]:
+    async def admit(self, run: str | None) -> AsyncIterator[TrackedJob | None]:
         """Yield the job of the attempt `run`, and hold its lock while the block opens tasks. Yields
         None without a `run`."""
         if run is None:
@@ -452,7 +454,7 @@ class Jobs:
             await self._store.flush()
         return await self._describe(job)
 
-    async def _cancel_tasks(self, job: Job) -> None:
+    async def _cancel_tasks(self, job: TrackedJob) -> None:
         if not job.record.is_cancelled or job.record.id in self.cancellers:
             return
         grants = self._node.services[GrantBook]
@@ -477,7 +479,7 @@ class Jobs:
             job, _ = tracked
             job.record.paid += place.chain.state.parameters.operation_fee
 
-    async def _describe(self, job: Job) -> JobShown:
+    async def _describe(self, job: TrackedJob) -> JobShown:
         if job.open:
             await self.settling.settle(job)
         shown = replace(job.describe(read_clock_ms()), foreign=job.record.grant != _get_asker())
@@ -488,7 +490,7 @@ class Jobs:
             return replace(shown, name="exec", reason="", waits=waits, notes=(), command=command)
         return shown
 
-    def _find(self, prefix: str) -> Job:
+    def _find(self, prefix: str) -> TrackedJob:
         matches = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]
         if agent := purse.get_agent():
             matches = [job for job in matches if job.record.grant == agent.grant.id]
@@ -507,7 +509,7 @@ def _get_asker() -> int | None:
     return asker.grant.id if (asker := purse.ASKER.get()) else None
 
 
-def may_see_command(job: Job | None) -> bool:
+def may_see_command(job: TrackedJob | None) -> bool:
     """Whether the request's token may see a job's command line, which can hold secrets.
 
     None stands for the job of a guest.
@@ -518,5 +520,5 @@ def may_see_command(job: Job | None) -> bool:
     return job is not None and job.record.grant == asker.grant.id
 
 
-def _check_own(job: Job) -> None:
+def _check_own(job: TrackedJob) -> None:
     check_maker(job.record.grant, f"job {job.record.id.hex()[:16]}")

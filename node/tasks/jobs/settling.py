@@ -16,17 +16,17 @@ from msgspec.structs import replace
 from crdt.tasks import TaskRow
 from econode.schemas.jobs import JobTask
 from identity.keys import compute_peer_id
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.grants.costs import compute_task_cost_max
 from node.ledger.history import read_ended
 from node.machine.clock import read_clock_ms
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.services import once
 from node.services.trading import may_lack_own_operations
 from node.tasks.jobs.meanings import CapabilityName, ResolvedName
-from node.tasks.jobs.store import Job, JobStore, TaskEntry
+from node.tasks.jobs.store import JobStore, TaskEntry, TrackedJob
 from protocols.ledger.operations.operation import OpenTasks
 from protocols.ledger.requests import parse_request
 from protocols.ledger.task_model import compute_task_id
@@ -42,21 +42,21 @@ class Settling:
         self._node = node
         self._store = store
         self._lock = trio.Lock()
-        self.busy_jobs: set[Job] = set()
-        self.tasks: dict[str, tuple[Job, TaskEntry]] = {}
-        self._signed_operations: dict[bytes, Ordered] = {}
+        self.busy_jobs: set[TrackedJob] = set()
+        self.tasks: dict[str, tuple[TrackedJob, TaskEntry]] = {}
+        self._signed_operations: dict[bytes, SubmittedOperation] = {}
 
-    def follow(self, job: Job, entry: TaskEntry) -> None:
+    def follow(self, job: TrackedJob, entry: TaskEntry) -> None:
         job.open[entry.number] = entry
         self.tasks[entry.shown.id] = (job, entry)
         self.busy_jobs.add(job)
 
     async def record(
         self,
-        job: Job,
+        job: TrackedJob,
         place: Place,
         marks: Sequence[bytes],
-        operation: Ordered,
+        operation: SubmittedOperation,
         is_copy: bool = False,
         names: Sequence[CapabilityName] = (),
     ) -> None:
@@ -103,10 +103,10 @@ class Settling:
 
     async def record_once(
         self,
-        job: Job,
+        job: TrackedJob,
         place: Place,
         marks: Sequence[bytes],
-        operation: Ordered,
+        operation: SubmittedOperation,
         names: Sequence[CapabilityName] = (),
     ) -> None:
         """Like `record`, for a request that is repeated after the node restarted. Does nothing if
@@ -116,7 +116,7 @@ class Settling:
             if not await self._store.has_request(job.record.id, operation.request.digest):
                 await self.record(job, place, marks, operation, names=names)
 
-    async def settle(self, job: Job) -> None:
+    async def settle(self, job: TrackedJob) -> None:
         """Update the job from the ledger, without waiting for any committee."""
         async with self._lock:
             for digest, pending in list(job.record.undecided.items()):
@@ -141,7 +141,7 @@ class Settling:
             if not job.open:
                 self.busy_jobs.discard(job)
 
-    async def note_replaced(self, job: Job, row: TaskRow) -> None:
+    async def note_replaced(self, job: TrackedJob, row: TaskRow) -> None:
         """Stop counting the inputs of a task that has ended, since another task has them now."""
         await self.settle(job)
         record = job.record
@@ -152,7 +152,7 @@ class Settling:
             record.reason = record.reason if record.failed else ""
         self._store.put(record.id, record)
 
-    async def rewind(self, job: Job, cut: Cut) -> None:
+    async def rewind(self, job: TrackedJob, cut: HistoryCut) -> None:
         """After the ledger was rolled back to `cut`, drop the job's tasks that it no longer has,
         and reopen those whose end it no longer has.
 
@@ -181,14 +181,14 @@ class Settling:
                         elif bytes.fromhex(entry.shown.id) in cut.place.chain.state.books.tasks:
                             self._rewind_task(job, entry, is_running=True)
 
-    async def _is_lost(self, task: JobTask, cut: Cut) -> bool:
+    async def _is_lost(self, task: JobTask, cut: HistoryCut) -> bool:
         place = cut.place
         id_ = bytes.fromhex(task.id)
         if id_ in place.chain.state.books.tasks or await self._node.ledger.get_task(place.id, id_):
             return False
         return await cut.is_log_whole() or id_ in cut.unused_task_ids
 
-    def _rewind_task(self, job: Job, entry: TaskEntry, *, is_running: bool) -> None:
+    def _rewind_task(self, job: TrackedJob, entry: TaskEntry, *, is_running: bool) -> None:
         record = job.record
         task = entry.shown
         record.paid -= task.paid
@@ -204,7 +204,7 @@ class Settling:
             record.tasks -= 1
             self._untrack(job, entry, None)
 
-    async def _resolve_operation(self, job: Job, digest: bytes, pending: once.Begun) -> None:
+    async def _resolve_operation(self, job: TrackedJob, digest: bytes, pending: once.Begun) -> None:
         if (place := self._node.places.get(pending.committee)) is None:
             return
         operation = self._signed_operations.get(digest)
@@ -221,7 +221,7 @@ class Settling:
             try:
                 operation = await once.recall(place, pending)
             except Problem:  # this node lacks the log: the state will show the tasks
-                operation = Ordered(request)
+                operation = SubmittedOperation(request)
         record = job.record
         body = request.operation.body
         del record.undecided[digest]
@@ -236,7 +236,12 @@ class Settling:
                 self._untrack(job, entry, None)
 
     def _record_end(
-        self, job: Job, entry: TaskEntry, row: TaskRow | None, paid: int, awarded_ms: int | None
+        self,
+        job: TrackedJob,
+        entry: TaskEntry,
+        row: TaskRow | None,
+        paid: int,
+        awarded_ms: int | None,
     ) -> None:
         """Record a task's end. Without a `row`, the node's ledger lacks that end, and the task
         counts as failed at its highest possible cost."""
@@ -262,7 +267,7 @@ class Settling:
         )
         self._untrack(job, entry, entry)
 
-    def _untrack(self, job: Job, entry: TaskEntry, to_store: TaskEntry | None) -> None:
+    def _untrack(self, job: TrackedJob, entry: TaskEntry, to_store: TaskEntry | None) -> None:
         """Remove an open task; its stored entry becomes `to_store`, or is deleted for None."""
         del job.open[entry.number]
         # If an operation was never executed, a later one may have reused its nonce, and so its task

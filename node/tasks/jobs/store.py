@@ -132,7 +132,7 @@ class JobRecord(msgspec.Struct):
 
 
 @dataclass(slots=True, eq=False)
-class Job:
+class TrackedJob:
     """A job in memory: its stored record, and its open tasks by number.
 
     `turn` is the lock that a request holds while it opens tasks for the job. `heard_ms` is the time
@@ -334,13 +334,13 @@ class JobStore:
         self._pending_jobs[record.id] = record
         self._pending_tasks[record.id, number] = entry
 
-    async def read_all(self) -> dict[bytes, Job]:
-        def read(db: sqlite3.Connection) -> dict[bytes, Job]:
+    async def read_all(self) -> dict[bytes, TrackedJob]:
+        def read(db: sqlite3.Connection) -> dict[bytes, TrackedJob]:
             records = [
                 decode(data, type=JobRecord) for (data,) in db.execute("SELECT data FROM jobs")
             ]
             records.sort(key=lambda record: record.number)
-            jobs = {record.id: Job(record, {}, trio.Lock()) for record in records}
+            jobs = {record.id: TrackedJob(record, {}, trio.Lock()) for record in records}
             for id_, number, data in db.execute(
                 "SELECT job, number, data FROM tasks WHERE is_open"
             ):

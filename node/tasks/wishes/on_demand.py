@@ -9,7 +9,7 @@ from collections import defaultdict
 
 from econode.text.quantities import read_duration, render_duration
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.home.config_trade import LINGER
 from node.logger.lines import about
 from node.machine.beat import await_beat, read_trio_ms
@@ -17,7 +17,7 @@ from node.pbft.driver import read_clock_ms
 from node.place import NodeContext, Place
 from node.tasks.wishes.board import get_free_credits, read_wishes
 from protocols.agents.strategies import compute_ask
-from protocols.step import Certified, Executed, Transferred
+from protocols.step import BatchToStore, Certified, Transferred
 from protocols.tasks.wishes import OnDemandOffer, Wish, find_objection
 
 logger = logging.getLogger("econode.wishes")
@@ -28,15 +28,15 @@ _Wishes = list[tuple[Place, bytes, Wish]]
 
 
 class OnDemand:
-    """Keeps `Offers.without_demand` up to date: the on-demand capabilities that are not offered
-    now.
+    """Keeps `SoldCapabilities.without_demand` up to date: the on-demand capabilities that are not
+    offered now.
 
     A wish can only switch on a capability that the owner has configured.
     """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._idle_timers: dict[bytes, OnDemandOffer] = {}
         self._add_idle_timers()
         self._ignored: dict[bytes, tuple[bytes, str] | None] = {}
@@ -58,7 +58,7 @@ class OnDemand:
             if id_ not in self._idle_timers:
                 self._idle_timers[id_] = OnDemandOffer(read_duration(item.linger or LINGER))
 
-    def on_executed(self, executed: Executed) -> None:
+    def on_executed(self, executed: BatchToStore) -> None:
         """Note which on-demand capabilities have tasks on this node. This is done after each batch,
         because a short task may begin and end between two polls.
         """

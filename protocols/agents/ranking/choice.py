@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from crdt.reputation import PPM
-from protocols.agents.ranking.records import Counts, TrackRecord, add_counts
+from protocols.agents.ranking.records import AnswerCounts, TrackRecord, add_counts
 from protocols.agents.ranking.reports import Hearsay
 from protocols.calls.routing import compute_retry_price_max
 
@@ -40,7 +40,7 @@ _AHEAD_PART = 8
 Reason = Literal["only", "cheapest", "trial", "record", "free"]
 
 
-class Demand(NamedTuple):
+class OrderDemand(NamedTuple):
     """An order of `items` inputs. `will_judge`: its buyer has said that it judges the results.
     `wrong_cost` replaces the default cost of a wrong answer."""
 
@@ -58,8 +58,8 @@ class Estimate(NamedTuple):
 
     seller: bytes
     price: int
-    own: Counts
-    faults: Counts
+    own: AnswerCounts
+    faults: AnswerCounts
     right_ppm: int
     likely_ppm: int
     is_trusted: bool
@@ -80,7 +80,7 @@ class Estimate(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class SellerChoice:
     """The sellers that may compete for an order by price. The `favourite` is their cheapest.
 
     `is_judging` says that the buyer rates this capability's results.
@@ -99,14 +99,14 @@ class Choice:
         return self.reason != "only" and (self.is_judging or bool(self.passed_over))
 
 
-class Ranking:
+class SellerRanking:
     """Ranks the sellers of one capability by a buyer's `records` of them, and by `hearsay`."""
 
     def __init__(self, records: dict[bytes, TrackRecord], hearsay: Hearsay) -> None:
         self._records = records
         self._hearsay = hearsay
 
-    def choose(self, prices: Mapping[bytes, int], demand: Demand) -> Choice:
+    def choose(self, prices: Mapping[bytes, int], demand: OrderDemand) -> SellerChoice:
         """Choose among the sellers with these `prices`, of which there must be one at least."""
         is_judging = self._is_judging(demand)
         everybody = [
@@ -135,9 +135,11 @@ class Ranking:
             reason = "only"
         elif is_judging and favourite.is_trusted and favourite.own.right < KNOWN_RATINGS:
             reason = "trial"
-        return Choice(favourite, invited, passed_over, reason, wrong_cost, is_judging)
+        return SellerChoice(favourite, invited, passed_over, reason, wrong_cost, is_judging)
 
-    def note_chosen(self, seller: Estimate, choice: Choice, demand: Demand) -> Callable[[], None]:
+    def note_chosen(
+        self, seller: Estimate, choice: SellerChoice, demand: OrderDemand
+    ) -> Callable[[], None]:
         """Count an order that is meant for `seller`. Returns a function that takes this back."""
         if not choice.is_judging or choice.reason == "only":
             return lambda: None
@@ -151,28 +153,33 @@ class Ranking:
 
         return take_back
 
-    def is_bad(self, seller: bytes, rivals: Collection[bytes], demand: Demand) -> bool:
+    def is_bad(self, seller: bytes, rivals: Collection[bytes], demand: OrderDemand) -> bool:
         """Whether the seller is known for wrong answers, so that it is no use as a substitute."""
         is_judging = self._is_judging(demand)
         return self._estimate(seller, 0, rivals, demand, is_judging).is_bad
 
-    def count_ahead(self, choice: Choice) -> int:
+    def count_ahead(self, choice: SellerChoice) -> int:
         """The most inputs that a job should have under way, lest a bad seller spoil many."""
         records = (self._records.get(each.seller) or TrackRecord() for each in choice.invited)
         return sum(map(_count_allowance, records))
 
-    def _is_judging(self, demand: Demand) -> bool:
+    def _is_judging(self, demand: OrderDemand) -> bool:
         return demand.will_judge or any(record.ratings for record in self._records.values())
 
     def _count_orders(self) -> int:
         return max((record.chosen_at for record in self._records.values()), default=0)
 
     def _estimate(
-        self, seller: bytes, price: int, rivals: Collection[bytes], demand: Demand, is_judging: bool
+        self,
+        seller: bytes,
+        price: int,
+        rivals: Collection[bytes],
+        demand: OrderDemand,
+        is_judging: bool,
     ) -> Estimate:
         record = self._records.get(seller) or TrackRecord()
         own = record.current
-        faults, is_seen, chosen_at = Counts(), False, record.chosen_at
+        faults, is_seen, chosen_at = AnswerCounts(), False, record.chosen_at
         if own.total < KNOWN_RATINGS:
             faults, is_seen, chosen_at = self._find_faults(seller, rivals, can_test=is_judging)
         if not is_judging:
@@ -194,7 +201,7 @@ class Ranking:
             is_trusted, right_ppm = True, faults.generous_ppm
         return Estimate(seller, price, own, faults, right_ppm, likely_ppm, is_trusted)
 
-    def _count_unrated_max(self, record: TrackRecord, demand: Demand) -> int:
+    def _count_unrated_max(self, record: TrackRecord, demand: OrderDemand) -> int:
         """A buyer that rates only a sample must give more inputs on trust to learn as much."""
         if demand.will_judge:
             return _count_allowance(record)
@@ -205,7 +212,7 @@ class Ranking:
 
     def _find_faults(
         self, seller: bytes, rivals: Collection[bytes], *, can_test: bool
-    ) -> tuple[Counts, bool, int]:
+    ) -> tuple[AnswerCounts, bool, int]:
         """The faults with which a seller begins, whether this buyer has seen them itself, and the
         last order that was meant for any key of the seller's owner."""
         hearsay = self._hearsay
@@ -225,7 +232,7 @@ class Ranking:
         return heard, False, records[seller].chosen_at if seller in records else 0
 
 
-def _estimate_share_ppm(own: Counts, faults: Counts, waiting: int) -> int:
+def _estimate_share_ppm(own: AnswerCounts, faults: AnswerCounts, waiting: int) -> int:
     """The share of right answers of a seller that is not on trust."""
     if not own.total:  # the orders that are `waiting` for ratings spread over the unknown sellers
         return min(PPM // 2, faults.generous_ppm) * KNOWN_RATINGS // (KNOWN_RATINGS + waiting)
@@ -233,7 +240,7 @@ def _estimate_share_ppm(own: Counts, faults: Counts, waiting: int) -> int:
     return own.mean_ppm if own.mean_ppm > _GUESSING_PPM else own.mean_ppm - own.error_ppm
 
 
-def _count_disappointments(own: Counts) -> int:
+def _count_disappointments(own: AnswerCounts) -> int:
     """The wrong answers that lengthen a seller's pause. A short, mixed record may be bad luck."""
     is_undecided = own.right >= own.wrong and own.total < _UNDECIDED_RATINGS
     return min(own.wrong, 2) if is_undecided else own.wrong

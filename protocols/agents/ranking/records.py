@@ -21,7 +21,7 @@ _CHANGE_ODDS = 1_000
 """A seller has changed if two rates explain its ratings so many times better than one does."""
 
 
-class Counts(NamedTuple):
+class AnswerCounts(NamedTuple):
     """The numbers of right and of wrong answers."""
 
     right: int = 0
@@ -47,27 +47,27 @@ class Counts(NamedTuple):
         return PPM * (self.right + 2) // (self.total + 2)
 
 
-def add_counts(parts: Iterable[Counts]) -> Counts:
-    return Counts(*map(sum, zip(Counts(), *parts, strict=True)))
+def add_counts(parts: Iterable[AnswerCounts]) -> AnswerCounts:
+    return AnswerCounts(*map(sum, zip(AnswerCounts(), *parts, strict=True)))
 
 
-class Rating(msgspec.Struct, frozen=True, array_like=True):
+class ResultRating(msgspec.Struct, frozen=True, array_like=True):
     """The verdict on one result, or on the results of one pack. Only a rating that `is_public` is
     passed on to other buyers."""
 
     result: str
-    counts: Counts
+    counts: AnswerCounts
     is_public: bool = True
 
 
 class TrackRecord(msgspec.Struct, kw_only=True):
     """A buyer's experience with one seller of one capability."""
 
-    ratings: list[Rating] = []
+    ratings: list[ResultRating] = []
     """The latest ratings and the latest public ones, the oldest first."""
-    totals: Counts = Counts()
+    totals: AnswerCounts = AnswerCounts()
     """The counts of all ratings."""
-    current: Counts = Counts()
+    current: AnswerCounts = AnswerCounts()
     """The counts since the seller's last change."""
     rated_ms: int = 0
     delivered: int = 0
@@ -76,7 +76,7 @@ class TrackRecord(msgspec.Struct, kw_only=True):
     chosen_at: int = 0
     """The number of the capability's last input that was meant for this seller."""
 
-    def rate(self, rating: Rating, earlier: Counts | None, now_ms: int) -> None:
+    def rate(self, rating: ResultRating, earlier: AnswerCounts | None, now_ms: int) -> None:
         """Add a rating. It replaces the `earlier` counts of the same result, if there are any."""
         right, wrong = add_counts((self.totals, rating.counts))
         if earlier is None:
@@ -85,11 +85,11 @@ class TrackRecord(msgspec.Struct, kw_only=True):
         else:
             self.ratings = [rating if x.result == rating.result else x for x in self.ratings]
             right, wrong = max(0, right - earlier.right), max(0, wrong - earlier.wrong)
-        self.totals = Counts(right, wrong)
+        self.totals = AnswerCounts(right, wrong)
         self.current = count_current([each.counts for each in self.ratings[-RATINGS_MAX:]])
         self.rated_ms = now_ms
 
-    def count_public(self) -> Counts:
+    def count_public(self) -> AnswerCounts:
         return count_current([each.counts for each in self.ratings if each.is_public])
 
     @property
@@ -97,7 +97,7 @@ class TrackRecord(msgspec.Struct, kw_only=True):
         return bool(self.ratings) and self.ratings[-1].counts.wrong > 0
 
 
-def _keep_latest(ratings: list[Rating]) -> list[Rating]:
+def _keep_latest(ratings: list[ResultRating]) -> list[ResultRating]:
     """Private ratings must not push the public ones out, or any token could erase a complaint."""
     older, latest = ratings[:-RATINGS_MAX], ratings[-RATINGS_MAX:]
     places = sum(not each.is_public for each in latest)
@@ -105,7 +105,7 @@ def _keep_latest(ratings: list[Rating]) -> list[Rating]:
     return [*public[max(0, len(public) - places) :], *latest]
 
 
-def count_current(ratings: Sequence[Counts]) -> Counts:
+def count_current(ratings: Sequence[AnswerCounts]) -> AnswerCounts:
     """The sum of the `ratings`, which are in order, since the seller's last change."""
     newest = [_scale_down(each, _PACK_WEIGHT_MAX) for each in reversed(ratings)]
     rights = accumulate(each.right for each in newest)
@@ -119,9 +119,9 @@ def count_current(ratings: Sequence[Counts]) -> Counts:
             if newest[index] != newest[index + 1]  # the best split never lies within a run
         ]
         if not splits or _CHANGE_ODDS * min(splits)[0] >= _weigh_surprise(right, wrong):
-            return _scale_down(Counts(right, wrong), RATINGS_MAX)
+            return _scale_down(AnswerCounts(right, wrong), RATINGS_MAX)
         del sums[min(splits)[1] + 1 :]
-    return Counts()
+    return AnswerCounts()
 
 
 def _weigh_surprise(right: int, wrong: int) -> int:
@@ -129,8 +129,8 @@ def _weigh_surprise(right: int, wrong: int) -> int:
     return (right + wrong + 1) * comb(right + wrong, wrong)
 
 
-def _scale_down(counts: Counts, total_max: int) -> Counts:
+def _scale_down(counts: AnswerCounts, total_max: int) -> AnswerCounts:
     if counts.total <= total_max:
         return counts
     wrong = (2 * counts.wrong * total_max + counts.total) // (2 * counts.total)
-    return Counts(total_max - wrong, wrong)
+    return AnswerCounts(total_max - wrong, wrong)

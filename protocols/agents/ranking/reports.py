@@ -13,14 +13,14 @@ from typing import Annotated
 import msgspec
 
 from crdt.direct_reputation import HALF_LIFE_MS, share_voices
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from crdt.reputation import PPM
 from identity import schema
 from identity.errors import InvalidSchema
 from identity.schema import Key, Name, TimeMs
-from protocols.agents.ranking.records import RATINGS_MAX, Counts
+from protocols.agents.ranking.records import RATINGS_MAX, AnswerCounts
 
-REPORTS_ADDRESS = Place("econode", "ratings")
+REPORTS_ADDRESS = DataAddress("econode", "ratings")
 """The namespace and the key of a buyer's reports. Release 0.7.0 replicates them unread."""
 REPORTS_MAX = 128
 REPORTS_BYTES_MAX = 48 * 1024
@@ -36,10 +36,10 @@ class Report(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     right: _Count
     wrong: _Count
 
-    def decay(self, now_ms: int) -> Counts:
+    def decay(self, now_ms: int) -> AnswerCounts:
         """The counts, halved for each HALF_LIFE_MS since the last rating."""
         halvings = abs(now_ms - self.rated_ms) // HALF_LIFE_MS  # a false date buys no time
-        return Counts(self.right >> halvings, self.wrong >> halvings)
+        return AnswerCounts(self.right >> halvings, self.wrong >> halvings)
 
 
 class Reports(msgspec.Struct, frozen=True):
@@ -66,7 +66,7 @@ class Hearsay:
     stands for all keys of an owner.
     """
 
-    reports: Mapping[bytes, Mapping[bytes, Counts]]
+    reports: Mapping[bytes, Mapping[bytes, AnswerCounts]]
     credits: Mapping[bytes, int]
     trusted: Collection[bytes]
     find_family: Callable[[bytes], bytes]
@@ -79,14 +79,14 @@ class Hearsay:
             keys[self.find_family(key)].append(key)
         return dict(keys)
 
-    def weigh(self, seller: bytes, rivals: Collection[bytes], *, can_test: bool) -> Counts:
+    def weigh(self, seller: bytes, rivals: Collection[bytes], *, can_test: bool) -> AnswerCounts:
         """The report on `seller` that most witnesses bear out; empty if there is none.
 
         The families of the `rivals`, who sell the same capability, are no witnesses. A buyer that
         `can_test` a complaint by a trial heeds one witness. Any other needs two, or a trusted one.
         """
         if not (by_author := self.reports.get(seller)):
-            return Counts()
+            return AnswerCounts()
         interested = {self.find_family(key) for key in (seller, *rivals)}
         credits = Counter[bytes]()
         for author, amount in self.credits.items():
@@ -109,4 +109,4 @@ class Hearsay:
                 is_believed = 2 * agreeing > total and (is_trusted or agreeing >= 2 * PPM)
             if is_believed:
                 return by_author[author]
-        return Counts()
+        return AnswerCounts()

@@ -26,7 +26,7 @@ Direction = Literal["forward", "reverse"]
 
 
 @dataclass(frozen=True, slots=True)
-class Offer:
+class XorBid:
     """One bidder's whole bid: (bit mask of lots, price in credits) for each bundle.
 
     `weight_ppm` is 1 to PPM.
@@ -38,7 +38,7 @@ class Offer:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class BundleEntry:
     """One bundle that may win. `offer` is the index of its offer; `gain` is weighted, and >= 0."""
 
     offer: int
@@ -49,7 +49,7 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class WinnerProblem:
     """An auction's offers, their bundles that can win (`entries`), and the conflicts among those.
 
     `conflicts[j]` is the bit mask of the other entries that cannot win together with entry j.
@@ -57,8 +57,8 @@ class Problem:
 
     direction: Direction
     limits: tuple[int, ...]
-    offers: tuple[Offer, ...]
-    entries: tuple[Entry, ...]
+    offers: tuple[XorBid, ...]
+    entries: tuple[BundleEntry, ...]
     conflicts: tuple[int, ...]
     groups: tuple[int, ...]
     """Entries of each offer, as bit masks."""
@@ -113,14 +113,16 @@ def list_bits(mask: int) -> list[int]:
     return indexes
 
 
-def make_problem(direction: Direction, limits: Sequence[int], offers: Sequence[Offer]) -> Problem:
+def make_problem(
+    direction: Direction, limits: Sequence[int], offers: Sequence[XorBid]
+) -> WinnerProblem:
     """Build the problem. Offers keep their order, so sort them by bidder for repeatable results."""
-    entries: list[Entry] = []
+    entries: list[BundleEntry] = []
     for index, offer in enumerate(offers):
         for number, (lots, price) in enumerate(offer.bundles):
             gain = compute_gain(direction, sum_limits(limits, lots), offer.weight_ppm, price)
             if lots and gain >= 0:
-                entries.append(Entry(index, number, lots, price, gain))
+                entries.append(BundleEntry(index, number, lots, price, gain))
     groups = [0] * len(offers)
     holders = [0] * len(limits)
     for j, entry in enumerate(entries):
@@ -133,7 +135,7 @@ def make_problem(direction: Direction, limits: Sequence[int], offers: Sequence[O
         for lot in list_bits(entry.lots):
             mask |= holders[lot]
         conflicts.append(mask & ~(1 << j))
-    return Problem(
+    return WinnerProblem(
         direction,
         tuple(limits),
         tuple(offers),

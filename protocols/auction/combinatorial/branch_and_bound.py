@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from math import isqrt
 
 from protocols.auction.combinatorial import cliques, greedy
-from protocols.auction.combinatorial.bids import Problem
-from protocols.auction.combinatorial.enumeration import Listing, TooMany
-from protocols.auction.combinatorial.simplex import Tableau, Work, WorkExhausted
+from protocols.auction.combinatorial.bids import WinnerProblem
+from protocols.auction.combinatorial.enumeration import Enumeration, TooMany
+from protocols.auction.combinatorial.simplex import Tableau, WorkBudget, WorkExhausted
 
 ROOT_CUT_ROUNDS = 1
 NODE_CUT_ROUNDS = 1
@@ -26,7 +26,7 @@ ENUMERATED_MAX = 5_000
 
 
 @dataclass(slots=True)
-class Node:
+class Subproblem:
     """A subproblem. The entries `taken` are fixed as winners, and are worth `base` together. The
     entries in the bit mask `leave` are excluded, but not yet dropped from `tableau`.
     """
@@ -39,7 +39,7 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class BestWinners:
     """The best winners found, ascending, and their `value`. No allocation exceeds `bound`."""
 
     winners: tuple[int, ...]
@@ -51,13 +51,13 @@ class Found:
         return self.bound <= self.value
 
 
-class Search:
+class WinnerSearch:
     """The search over one problem; `solve` may be called for several subsets of its entries.
 
     The low bits of the values break ties; see `canonical.py`.
     """
 
-    def __init__(self, problem: Problem, values: Sequence[int], work: Work) -> None:
+    def __init__(self, problem: WinnerProblem, values: Sequence[int], work: WorkBudget) -> None:
         self.problem = problem
         self.values = values
         self.work = work
@@ -69,7 +69,7 @@ class Search:
         self.is_cut = False
         """Whether cuts have been added to `root`."""
 
-    def set_work(self, work: Work) -> None:
+    def set_work(self, work: WorkBudget) -> None:
         """Replace the work budget."""
         self.work = work
         if self.root is not None:
@@ -102,7 +102,7 @@ class Search:
         root.add_entries(self.values, list(absent))
         self.root = root
 
-    def solve(self, allowed: int, start: Sequence[int], grain: int) -> Found:
+    def solve(self, allowed: int, start: Sequence[int], grain: int) -> BestWinners:
         """Find the best allocation among the entries in the bit mask `allowed`.
 
         `start` is a known allocation to improve on. Values that differ only in their low `grain`
@@ -121,11 +121,11 @@ class Search:
                 return best.finish(sum(self.values[j] for j in _list_entries(allowed, self.values)))
             assert self.root is not None
         excluded = everything & ~allowed
-        stack = [Node(self.root, (), 0, excluded, self.root.get_bound())]
+        stack = [Subproblem(self.root, (), 0, excluded, self.root.get_bound())]
         try:
             self._seed_greedily(allowed, best)
             for cap in ROOT_ENUMERATED_MAX:
-                stack = [Node(self.root.copy(), (), 0, excluded, self.root.get_bound())]
+                stack = [Subproblem(self.root.copy(), (), 0, excluded, self.root.get_bound())]
                 if self._tighten_node(stack[0], best, cap):
                     return best.finish(best.value)
                 if not self.is_cut:
@@ -160,7 +160,7 @@ class Search:
         self._add_cuts(self.root, rounds)
         self.is_cut = True
 
-    def _prune_or_branch(self, stack: list[Node], best: _Incumbent) -> None:
+    def _prune_or_branch(self, stack: list[Subproblem], best: _Incumbent) -> None:
         """Prune the last node, or replace it by its two children."""
         node = stack[-1]
         if node.bound < best.wanted or self._tighten_node(node, best, ENUMERATED_MAX):
@@ -177,9 +177,9 @@ class Search:
         entry = max(scores, key=lambda j: scores[j])
         with_entry = tableau.copy()
         stack.pop()
-        stack.append(Node(tableau, node.taken, node.base, 1 << entry, node.bound))
+        stack.append(Subproblem(tableau, node.taken, node.base, 1 << entry, node.bound))
         stack.append(
-            Node(
+            Subproblem(
                 with_entry,
                 (*node.taken, entry),
                 node.base + self.values[entry],
@@ -188,7 +188,7 @@ class Search:
             )
         )
 
-    def _tighten_node(self, node: Node, best: _Incumbent, enumerated_max: int) -> bool:
+    def _tighten_node(self, node: Subproblem, best: _Incumbent, enumerated_max: int) -> bool:
         """Tighten a node's bound, and drop the entries that cannot improve on `best`. Returns True
         if the node is finished and needs no branching.
         """
@@ -224,7 +224,7 @@ class Search:
         return [(j, share) for j, share in solution if self.problem.conflicts[j] & support]
 
     def _round_solution(
-        self, node: Node, solution: Sequence[tuple[int, int]], best: _Incumbent
+        self, node: Subproblem, solution: Sequence[tuple[int, int]], best: _Incumbent
     ) -> None:
         """Round the relaxation to an allocation, largest shares first, and offer that to `best`."""
         allowed = 0
@@ -235,12 +235,12 @@ class Search:
         order = (*(j for j, _ in shares), *self.order)
         best.offer([*node.taken, *greedy.fill(self.problem, order, allowed)])
 
-    def _enumerate(self, node: Node, best: _Incumbent, branches_max: int) -> bool:
+    def _enumerate(self, node: Subproblem, best: _Incumbent, branches_max: int) -> bool:
         """Try all allocations of a node that could beat `best`. Returns False if it gave up after
         `branches_max` branches.
         """
         tableau = node.tableau
-        listing = Listing(
+        listing = Enumeration(
             self.problem.conflicts,
             tableau.list_prices(),
             tableau.list_margins(),
@@ -292,8 +292,8 @@ class _Incumbent:
             self.value = value
             self.wanted = ((value >> self.grain) + 1) << self.grain
 
-    def finish(self, bound: int) -> Found:
-        return Found(self.winners, self.value, max(bound, self.value))
+    def finish(self, bound: int) -> BestWinners:
+        return BestWinners(self.winners, self.value, max(bound, self.value))
 
 
 def _list_entries(mask: int, values: Sequence[int]) -> list[int]:

@@ -9,7 +9,7 @@ committed.
 
 from collections.abc import Sequence
 
-from protocols.auction.combinatorial.bids import Problem
+from protocols.auction.combinatorial.bids import WinnerProblem
 from protocols.auction.commit_reveal import compute_draw
 
 TIE_BITS = 20
@@ -22,13 +22,13 @@ def compute_tie(seed: bytes, auction: bytes, bidder: bytes, lots: int) -> int:
     return int.from_bytes(draw[-4:], "big") % (1 << TIE_BITS) + 1
 
 
-def compute_shift(problem: Problem) -> int:
+def compute_shift(problem: WinnerProblem) -> int:
     """The number of low bits needed for the sum of the tie values of any allocation."""
     winners_max = min(len(problem.limits), len(problem.offers))
     return TIE_BITS + (winners_max + 1).bit_length()
 
 
-def compute_ties(problem: Problem, seed: bytes, auction: bytes) -> tuple[int, ...]:
+def compute_ties(problem: WinnerProblem, seed: bytes, auction: bytes) -> tuple[int, ...]:
     """The tie value of each entry."""
     return tuple(
         compute_tie(seed, auction, problem.offers[entry.offer].bidder, entry.lots)
@@ -36,7 +36,7 @@ def compute_ties(problem: Problem, seed: bytes, auction: bytes) -> tuple[int, ..
     )
 
 
-def perturb(problem: Problem, ties: Sequence[int]) -> tuple[int, ...]:
+def perturb(problem: WinnerProblem, ties: Sequence[int]) -> tuple[int, ...]:
     """Each entry's value v': its gain, with its tie value in the low bits."""
     shift = compute_shift(problem)
     return tuple(

@@ -14,7 +14,7 @@ few sums; finding one is the solver's work.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from protocols.auction.combinatorial.bids import Problem
+from protocols.auction.combinatorial.bids import WinnerProblem
 from protocols.auction.combinatorial.cliques import is_clique
 from protocols.auction.combinatorial.simplex import Tableau
 
@@ -24,7 +24,7 @@ FRACTION_BITS = 12
 
 
 @dataclass(frozen=True, slots=True)
-class Certificate:
+class OptimalityCertificate:
     """`lots`: (lot, price). `cliques`: (entries ascending, price). Prices are in gains times
     2^FRACTION_BITS."""
 
@@ -32,7 +32,7 @@ class Certificate:
     cliques: tuple[tuple[tuple[int, ...], int], ...] = ()
 
 
-def compute_bound(problem: Problem, certificate: Certificate) -> int | None:
+def compute_bound(problem: WinnerProblem, certificate: OptimalityCertificate) -> int | None:
     """The proven upper bound on any allocation's gain; None for an invalid certificate.
 
     The work is linear in the certificate's size and the problem's.
@@ -57,7 +57,9 @@ def compute_bound(problem: Problem, certificate: Certificate) -> int | None:
     return total >> FRACTION_BITS
 
 
-def make_certificate(problem: Problem, tableau: Tableau | None, shift: int) -> Certificate:
+def make_certificate(
+    problem: WinnerProblem, tableau: Tableau | None, shift: int
+) -> OptimalityCertificate:
     """Turn the tableau's dual prices into a certificate. Without a tableau (the work ran out), each
     bidder's entries are priced at that bidder's highest gain.
 
@@ -65,7 +67,7 @@ def make_certificate(problem: Problem, tableau: Tableau | None, shift: int) -> C
     they still cover each entry's gain.
     """
     if tableau is None:
-        return Certificate(cliques=_price_bidders(problem))
+        return OptimalityCertificate(cliques=_price_bidders(problem))
     lots = []
     cliques = []
     lot_of: Mapping[int, int] = {mask: lot for lot, mask in enumerate(problem.holders) if mask}
@@ -79,10 +81,10 @@ def make_certificate(problem: Problem, tableau: Tableau | None, shift: int) -> C
         else:
             members = tuple(j for j in range(len(problem.entries)) if mask >> j & 1)
             cliques.append((members, price))
-    return Certificate(tuple(sorted(lots)), tuple(sorted(cliques)))
+    return OptimalityCertificate(tuple(sorted(lots)), tuple(sorted(cliques)))
 
 
-def _price_bidders(problem: Problem) -> tuple[tuple[tuple[int, ...], int], ...]:
+def _price_bidders(problem: WinnerProblem) -> tuple[tuple[tuple[int, ...], int], ...]:
     rows = []
     for mask in problem.groups:
         members = tuple(j for j in range(len(problem.entries)) if mask >> j & 1)
@@ -97,7 +99,7 @@ def compute_gap_ppm(value: int, bound: int) -> int:
 
 
 def order_key(
-    problem: Problem, ties: Sequence[int], winners: Sequence[int]
+    problem: WinnerProblem, ties: Sequence[int], winners: Sequence[int]
 ) -> tuple[int, int, tuple[int, ...]]:
     """A sort key that is greater for the better allocation. It compares total gain, then the sum of
     tie values, and then prefers lower entry indexes.

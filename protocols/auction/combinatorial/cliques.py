@@ -6,14 +6,14 @@ so that at most one of them wins. Sets of entries are bit masks.
 
 from collections.abc import Iterable, Sequence
 
-from protocols.auction.combinatorial.bids import Problem, list_bits
+from protocols.auction.combinatorial.bids import WinnerProblem, list_bits
 
 CUT_VIOLATION_PPM = 20_000
 """A clique is added as a row if its entries' shares exceed 1 by more than this."""
 _PPM = 1_000_000
 
 
-def lift(problem: Problem, clique: int, order: Iterable[int]) -> int:
+def lift(problem: WinnerProblem, clique: int, order: Iterable[int]) -> int:
     """Extend `clique` until no further entry fits, trying entries in the given order."""
     candidates = -1  # all bits set: every entry
     for j in list_bits(clique):
@@ -29,7 +29,7 @@ def lift(problem: Problem, clique: int, order: Iterable[int]) -> int:
     return clique
 
 
-def list_rows(problem: Problem, order: Sequence[int]) -> list[int]:
+def list_rows(problem: WinnerProblem, order: Sequence[int]) -> list[int]:
     """The initial rows: a maximal clique for each lot, except those contained in another row.
 
     The cliques of each bidder's own bundles are left for `find_violated` to find. Most of them
@@ -45,7 +45,7 @@ def list_rows(problem: Problem, order: Sequence[int]) -> list[int]:
 
 
 def find_violated(
-    problem: Problem, solution: Sequence[tuple[int, int]], scale: int, order: Sequence[int]
+    problem: WinnerProblem, solution: Sequence[tuple[int, int]], scale: int, order: Sequence[int]
 ) -> list[int]:
     """Cliques whose shares in a fractional `solution` sum to more than 1, the worst first.
 

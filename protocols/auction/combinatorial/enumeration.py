@@ -29,7 +29,7 @@ class Best(Protocol):
     def offer(self, winners: Sequence[int]) -> None: ...
 
 
-class Listing:
+class Enumeration:
     """One enumeration. `total` and all prices and margins are `scale` times the real numbers."""
 
     def __init__(
@@ -51,7 +51,7 @@ class Listing:
         self.left = 0
         """The number of branches that may still be visited."""
         self.cells = 0
-        """An estimate of the work done so far, in the unit of `simplex.Work`."""
+        """An estimate of the work done so far, in the unit of `simplex.WorkBudget`."""
 
     def walk(self, best: Best, taken: Sequence[int]) -> None:
         """Pass to `best` each extension of the winners `taken` that could beat it. Raises

@@ -6,10 +6,10 @@ It is within a factor of sqrt(all lots) of the best (Lehmann, O'Callaghan, Shoha
 
 from collections.abc import Iterable, Sequence
 
-from protocols.auction.combinatorial.bids import Problem
+from protocols.auction.combinatorial.bids import WinnerProblem
 
 
-def order_by_density(problem: Problem, values: Sequence[int]) -> list[int]:
+def order_by_density(problem: WinnerProblem, values: Sequence[int]) -> list[int]:
     """The indexes of the entries (bids), sorted by value^2 / lots, descending; ties go by index."""
     keys = [
         ((value * value << 32) // entry.lots.bit_count(), -j)
@@ -18,7 +18,7 @@ def order_by_density(problem: Problem, values: Sequence[int]) -> list[int]:
     return sorted(range(len(keys)), key=lambda j: keys[j], reverse=True)
 
 
-def fill(problem: Problem, order: Iterable[int], allowed: int) -> list[int]:
+def fill(problem: WinnerProblem, order: Iterable[int], allowed: int) -> list[int]:
     """Go through `order`, and take each entry that is in the bit mask `allowed` and does not
     conflict with an entry taken before.
     """

@@ -23,7 +23,7 @@ class WorkExhausted(EconodeError):
     """A search has used up the work that it may do."""
 
 
-class Work:
+class WorkBudget:
     """A work budget, counted in tableau cells. Unlike time, it is the same on every machine."""
 
     __slots__ = ("left",)
@@ -50,7 +50,7 @@ class Tableau:
 
     __slots__ = ("basis", "cliques", "columns", "costs", "rows", "scale", "work")
 
-    def __init__(self, work: Work) -> None:
+    def __init__(self, work: WorkBudget) -> None:
         self.work = work
         self.scale = 1
         self.columns: list[int] = []

@@ -19,10 +19,10 @@ from dataclasses import dataclass
 from typing import Literal
 
 from protocols.auction.combinatorial import canonical, certificate
-from protocols.auction.combinatorial.bids import Direction, Problem, sum_limits
-from protocols.auction.combinatorial.branch_and_bound import Search
-from protocols.auction.combinatorial.certificate import Certificate
-from protocols.auction.combinatorial.simplex import Work, WorkExhausted
+from protocols.auction.combinatorial.bids import Direction, WinnerProblem, sum_limits
+from protocols.auction.combinatorial.branch_and_bound import WinnerSearch
+from protocols.auction.combinatorial.certificate import OptimalityCertificate
+from protocols.auction.combinatorial.simplex import WorkBudget, WorkExhausted
 from protocols.genesis import PPM
 
 Pricing = Literal["vcg", "pay_as_bid"]
@@ -30,7 +30,7 @@ CERTIFICATE_ROUNDS = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Payment:
+class VcgPayment:
     """The bidder of the winning bid `entry` pays (forward) or is paid (reverse) `price`.
     `approximate` is set if the work budget ran out before the exact VCG price was proven.
     """
@@ -49,7 +49,7 @@ class Solution:
     winners: tuple[int, ...]
     value: int
     bound: int
-    certificate: Certificate
+    certificate: OptimalityCertificate
 
     @property
     def gap_ppm(self) -> int:
@@ -59,11 +59,13 @@ class Solution:
 class Clearing:
     """One auction's offers with its seed, to be solved and priced within `work`."""
 
-    def __init__(self, problem: Problem, seed: bytes, auction: bytes, work: Work) -> None:
+    def __init__(
+        self, problem: WinnerProblem, seed: bytes, auction: bytes, work: WorkBudget
+    ) -> None:
         self.problem = problem
         self.ties = canonical.compute_ties(problem, seed, auction)
         self.shift = canonical.compute_shift(problem)
-        self.search = Search(problem, canonical.perturb(problem, self.ties), work)
+        self.search = WinnerSearch(problem, canonical.perturb(problem, self.ties), work)
         self._all_entries = (1 << len(problem.entries)) - 1
 
     def solve(self, start: Sequence[int] = ()) -> Solution:
@@ -76,7 +78,7 @@ class Clearing:
         bound = min(best.bound >> self.shift, self.bound_by(proof))
         return Solution(best.winners, value, max(bound, value), proof)
 
-    def certify(self, work: Work) -> Certificate:
+    def certify(self, work: WorkBudget) -> OptimalityCertificate:
         """The tightest certificate that `work` allows. It adds cuts, so it can prove a tighter
         bound than the certificate from `solve`.
         """
@@ -84,24 +86,26 @@ class Clearing:
         try:
             self.search.tighten(CERTIFICATE_ROUNDS)
         except WorkExhausted:
-            return Certificate()  # the tableau may have stopped halfway through a step
+            return OptimalityCertificate()  # the tableau may have stopped halfway through a step
         return certificate.make_certificate(self.problem, self.search.root, self.shift)
 
-    def bound_by(self, proof: Certificate) -> int:
+    def bound_by(self, proof: OptimalityCertificate) -> int:
         """The upper bound that this certificate proves; the sum of all gains for a bad one."""
         bound = certificate.compute_bound(self.problem, proof)
         if bound is None:
             return sum(entry.gain for entry in self.problem.entries)
         return bound
 
-    def price(self, winners: Sequence[int], pricing: Pricing, work: Work) -> tuple[Payment, ...]:
+    def price(
+        self, winners: Sequence[int], pricing: Pricing, work: WorkBudget
+    ) -> tuple[VcgPayment, ...]:
         """What the winners pay or are paid, within `work` for all of them."""
         self.search.set_work(work)
         if pricing == "pay_as_bid":
-            return tuple(Payment(j, self.problem.entries[j].price) for j in winners)
+            return tuple(VcgPayment(j, self.problem.entries[j].price) for j in winners)
         return tuple(self._price_one(winners, j) for j in winners)
 
-    def _price_one(self, winners: Sequence[int], j: int) -> Payment:
+    def _price_one(self, winners: Sequence[int], j: int) -> VcgPayment:
         entry = self.problem.entries[j]
         others = [k for k in winners if k != j]
         allowed = self._all_entries & ~self.problem.groups[entry.offer]
@@ -114,7 +118,7 @@ class Clearing:
         limit = sum_limits(self.problem.limits, entry.lots)
         factor = self.problem.get_multiplier(entry.offer)
         price = compute_price(self.problem.direction, limit, factor, loss)
-        return Payment(j, price, approximate=not proven)
+        return VcgPayment(j, price, approximate=not proven)
 
 
 def compute_price(direction: Direction, limit: int, factor: int, loss: int) -> int:

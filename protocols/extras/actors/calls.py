@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from protocols.bounded import put_newest
 from protocols.extras.actors.deployment import Deployment
 from protocols.extras.actors.messages import ActorAnswer, ActorCall
-from protocols.extras.actors.step import Setting
+from protocols.extras.actors.step import ActorSetting
 
 ANSWER_MS = 600
 """A call without an answer is repeated after this time. A host that is still running the call
@@ -48,10 +48,10 @@ class _Circuit:
     open_until_ms: int = 0
 
 
-class Calls:
+class PendingActorCalls:
     """All calls of one node that have no answer yet."""
 
-    def __init__(self, setting: Setting) -> None:
+    def __init__(self, setting: ActorSetting) -> None:
         self._setting = setting
         self._open: dict[tuple[bytes, bytes, int], _Open] = {}
         self._holders: dict[bytes, tuple[int, bytes]] = {}

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from identity.errors import EconodeError
 from protocols.extras.actors.messages import ROW_BYTES_MAX, VALUE_BYTES_MAX, ActorCall
 from protocols.extras.actors.records import (
+    ActorRecord,
+    ActorRun,
     Effect,
     Letter,
-    Message,
-    Record,
-    Run,
+    MailboxMessage,
     Subscriber,
     Timer,
     dump,
@@ -34,12 +34,13 @@ LOG_LINES_MAX = 100
 LINE_BYTES_MAX = 300
 
 
-class NoRoom(EconodeError):
+class ActorRecordFull(EconodeError):
     """The record would exceed a limit; the message says which."""
 
 
-def take_in(record: Record, call: ActorCall, message: Message) -> Record:
-    """The record with a message added to its mailbox, or its subscribers changed. Raises NoRoom."""
+def take_in(record: ActorRecord, call: ActorCall, message: MailboxMessage) -> ActorRecord:
+    """The record with a message added to its mailbox, or its subscribers changed. Raises
+    ActorRecordFull."""
     if call.verb == "send":
         record = replace(record, mailbox=(*record.mailbox, message))
     elif call.sender is not None:
@@ -54,11 +55,11 @@ def take_in(record: Record, call: ActorCall, message: Message) -> Record:
         record = replace(record, subscribers=(*kept, new))
     count = max(len(record.mailbox), len(record.subscribers))
     if count > LETTERS_MAX or len(dump(record)) > MAILBOX_BYTES_MAX:
-        raise NoRoom("its mailbox is full")
+        raise ActorRecordFull("its mailbox is full")
     return record
 
 
-def pass_timer(record: Record, method: str, date_ms: int) -> Record:
+def pass_timer(record: ActorRecord, method: str, date_ms: int) -> ActorRecord:
     """The record after a timer has fired. A repeating timer skips the turns that it missed."""
     timers = dict(record.timers)
     timer = timers.pop(method)
@@ -68,18 +69,20 @@ def pass_timer(record: Record, method: str, date_ms: int) -> Record:
     return replace(record, timers=timers)
 
 
-def apply_effect(record: Record, run: Run, effect: Effect, date_ms: int) -> Record:
-    """The record after a successful run with this effect. Raises NoRoom."""
+def apply_effect(record: ActorRecord, run: ActorRun, effect: Effect, date_ms: int) -> ActorRecord:
+    """The record after a successful run with this effect. Raises ActorRecordFull."""
     letters = list(effect.letters)
     for topic, arguments in effect.published:
         if len(letters) <= LETTERS_MAX:
             letters += _list_letters(record, topic, arguments)
     if len(record.outbox) + len(letters) > LETTERS_MAX:
-        raise NoRoom(f"more than {LETTERS_MAX} of its messages would wait to be delivered")
+        raise ActorRecordFull(f"more than {LETTERS_MAX} of its messages would wait to be delivered")
     sent = [("a message", letter.arguments) for letter in letters]
     for what, value in (("its state", effect.state), ("its reply", effect.value), *sent):
         if len(value) > VALUE_BYTES_MAX:
-            raise NoRoom(f"{what} has {len(value)} bytes of JSON; {VALUE_BYTES_MAX} are allowed")
+            raise ActorRecordFull(
+                f"{what} has {len(value)} bytes of JSON; {VALUE_BYTES_MAX} are allowed"
+            )
     timers = {method: each for method, each in record.timers.items() if method not in effect.timers}
     for method, timer in effect.timers.items():
         if timer is not None:
@@ -95,11 +98,11 @@ def apply_effect(record: Record, run: Run, effect: Effect, date_ms: int) -> Reco
         sent=record.sent + len(letters),
     )
     if len(dump(record)) > RECORD_BYTES_MAX:
-        raise NoRoom(f"its state, timers and messages would pass {RECORD_BYTES_MAX} bytes")
+        raise ActorRecordFull(f"its state, timers and messages would pass {RECORD_BYTES_MAX} bytes")
     return record
 
 
-def _list_letters(record: Record, topic: str, arguments: bytes) -> list[Letter]:
+def _list_letters(record: ActorRecord, topic: str, arguments: bytes) -> list[Letter]:
     """One letter for each subscriber of the topic. A subscriber that matched by a wildcard pattern
     gets the topic's name as an extra first argument.
     """
@@ -119,7 +122,7 @@ def _prepend(topic: str, arguments: bytes) -> bytes:
         given = msgspec.json.decode(arguments, type=dict[str, msgspec.Raw])
         values = msgspec.json.decode(given.get("arguments", b"[]"), type=list[msgspec.Raw])
     except msgspec.DecodeError, UnicodeError, RecursionError:
-        raise NoRoom("it published a message with no list of arguments") from None
+        raise ActorRecordFull("it published a message with no list of arguments") from None
     return msgspec.json.encode({**given, "arguments": [topic, *values]})
 
 

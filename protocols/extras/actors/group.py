@@ -6,7 +6,7 @@ host needs a new fence: a fencing token, which it gets from the ledger.
 
 import msgspec
 
-from protocols.extras.actors.calls import Calls
+from protocols.extras.actors.calls import PendingActorCalls
 from protocols.extras.actors.deployment import Deployment, compute_id
 from protocols.extras.actors.holder import Holder, is_enough
 from protocols.extras.actors.mailroom import NOTHING, Mailroom
@@ -26,8 +26,8 @@ from protocols.extras.actors.messages import (
     Outcome,
 )
 from protocols.extras.actors.records import NEWEST, PROGRAM, GroupStatus
-from protocols.extras.actors.replica import Replica
-from protocols.extras.actors.step import Setting, Standing
+from protocols.extras.actors.replica import ActorReplica
+from protocols.extras.actors.step import ActorSetting, PaxosState
 
 PATIENCE_MS = 1_300
 RANK_MS = 300
@@ -47,16 +47,21 @@ MESSAGES_PER_LOAD = 6_000
 """This many messages a minute add as much load as one idle group."""
 
 
-class Group:
+class HostedGroup:
     """One host's part in one group. Methods raise InvalidSchema if a stored record is damaged."""
 
     def __init__(
-        self, setting: Setting, calls: Calls, id_: bytes, deployment: Deployment, standing: Standing
+        self,
+        setting: ActorSetting,
+        calls: PendingActorCalls,
+        id_: bytes,
+        deployment: Deployment,
+        standing: PaxosState,
     ) -> None:
         self._setting = setting
         self._calls = calls
         self.id = id_
-        self.replica = Replica(setting, id_, standing)
+        self.replica = ActorReplica(setting, id_, standing)
         self.holder: Holder | None = None
         self.mailroom: Mailroom | None = None
         self.is_pinned = False

@@ -26,8 +26,8 @@ from protocols.extras.actors.messages import (
     GroupRow,
     GroupStored,
 )
-from protocols.extras.actors.replica import Replica
-from protocols.extras.actors.step import Setting
+from protocols.extras.actors.replica import ActorReplica
+from protocols.extras.actors.step import ActorSetting
 
 BEAT_MS = 400
 STUCK_MS = 4_000
@@ -67,7 +67,7 @@ class Holder:
     """
 
     def __init__(
-        self, setting: Setting, replica: Replica, deployment: Deployment, fence: int
+        self, setting: ActorSetting, replica: ActorReplica, deployment: Deployment, fence: int
     ) -> None:
         self._setting = setting
         self._replica = replica

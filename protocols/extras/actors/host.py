@@ -6,25 +6,25 @@ has arrived, and then calls `take_step` for the actions to perform.
 
 from collections.abc import Iterable
 
-from protocols.extras.actors.calls import Calls
+from protocols.extras.actors.calls import PendingActorCalls
 from protocols.extras.actors.deployment import Deployment
-from protocols.extras.actors.group import Group
+from protocols.extras.actors.group import HostedGroup
 from protocols.extras.actors.messages import ActorAnswer, ActorCall, AnyPart
-from protocols.extras.actors.records import Effect, Run
-from protocols.extras.actors.step import ActorStep, Setting, Standing
+from protocols.extras.actors.records import ActorRun, Effect
+from protocols.extras.actors.step import ActorSetting, ActorStep, PaxosState
 
 TIMER_MS = 100
 """How often `on_timer` is to be called while there are groups or calls."""
 BALANCE_MS = 5_000
 
 
-class Host:
+class ActorHost:
     """One node's groups and calls. Methods raise InvalidSchema if a stored record is damaged."""
 
-    def __init__(self, setting: Setting) -> None:
+    def __init__(self, setting: ActorSetting) -> None:
         self.setting = setting
-        self.calls = Calls(setting)
-        self.groups: dict[bytes, Group] = {}
+        self.calls = PendingActorCalls(setting)
+        self.groups: dict[bytes, HostedGroup] = {}
         self._standings = setting.store.list_standings()
         self._balance_ms = setting.now_ms + BALANCE_MS
 
@@ -47,11 +47,11 @@ class Host:
             if id_ in self.groups:
                 self.groups[id_].follow(each)
             else:
-                blank = Standing(each.owner, each.name, each.generation)
+                blank = PaxosState(each.owner, each.name, each.generation)
                 standing = self._standings.setdefault(id_, blank)
-                self.groups[id_] = Group(setting, self.calls, id_, each, standing)
+                self.groups[id_] = HostedGroup(setting, self.calls, id_, each, standing)
 
-    def _is_over(self, standing: Standing) -> bool:
+    def _is_over(self, standing: PaxosState) -> bool:
         found = self.setting.find(standing.owner, standing.name)
         if found is None or found.generation != standing.generation:
             return found is not None and found.generation > standing.generation
@@ -67,12 +67,12 @@ class Host:
             answer = ActorAnswer(part.group, part.id, part.number, "elsewhere", b"", None, 0)
             self.setting.step.sends.append((peer, answer))
 
-    def on_effect(self, run: Run, effect: Effect) -> None:
+    def on_effect(self, run: ActorRun, effect: Effect) -> None:
         group = self.groups.get(run.group)
         if group is not None and group.mailroom is not None:
             group.mailroom.on_effect(run, effect)
 
-    def on_fence(self, groups: Iterable[Group], fence: int) -> None:
+    def on_fence(self, groups: Iterable[HostedGroup], fence: int) -> None:
         """Pass on a fencing token that the ledger issued after these groups asked for one."""
         for group in groups:
             if self.groups.get(group.id) is group:

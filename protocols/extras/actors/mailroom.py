@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from protocols.extras.actors import effects
-from protocols.extras.actors.calls import Calls
+from protocols.extras.actors.calls import PendingActorCalls
 from protocols.extras.actors.deployment import ActorAddress, compute_id
 from protocols.extras.actors.holder import Holder
 from protocols.extras.actors.messages import VALUE_BYTES_MAX, ActorAnswer, ActorCall, Outcome
@@ -26,17 +26,17 @@ from protocols.extras.actors.records import (
     NEWEST,
     RECEIPT,
     SPENT,
+    ActorReading,
+    ActorReceipt,
+    ActorRecord,
+    ActorRun,
     Effect,
     Letter,
-    Message,
-    Reading,
-    Receipt,
-    Record,
-    Run,
+    MailboxMessage,
     dump,
     load,
 )
-from protocols.extras.actors.step import Setting
+from protocols.extras.actors.step import ActorSetting
 from protocols.ledger.cells.rules import SERIES_UNIT
 
 RECEIPT_MS = 3_600_000
@@ -62,7 +62,7 @@ NOTHING = b"null"
 class _Asked:
     peer: bytes
     call: ActorCall
-    message: Message
+    message: MailboxMessage
     price: int
     mail_before: int = 0
     """The call runs once the actor's `mail_read` reaches this number, so earlier mail runs first.
@@ -72,11 +72,11 @@ class _Asked:
 @dataclass(slots=True)
 class _Awake:
     address: ActorAddress
-    record: Record
+    record: ActorRecord
     sendable: int
     """The number of the last letter whose entry is decided. Later letters must not be sent yet."""
     waiting: deque[_Asked] = field(default_factory=deque)
-    running: Run | None = None
+    running: ActorRun | None = None
     source: str = ""
     """The source of the message that runs, or ran last: call, mail or timer."""
     mail_read: int = 0
@@ -90,7 +90,7 @@ class _Awake:
 class Mailroom:
     """Runs a group's actors on its holder. Methods raise InvalidSchema for a damaged record."""
 
-    def __init__(self, setting: Setting, holder: Holder, calls: Calls) -> None:
+    def __init__(self, setting: ActorSetting, holder: Holder, calls: PendingActorCalls) -> None:
         self._setting = setting
         self._holder = holder
         self._calls = calls
@@ -129,13 +129,13 @@ class Mailroom:
             self.answer(peer, call, "working")
             return
         if kept := self._holder.read(RECEIPT + name):
-            receipt = load(kept, Receipt)
+            receipt = load(kept, ActorReceipt)
             if receipt.number >= call.number:
                 self.confirm(peer, call, receipt.outcome, receipt.value)
                 return
         actor = self._wake(call.key)
         id_ = compute_id(name, call.number) if call.number else name
-        asked = _Asked(peer, call, Message(id_, caller, call.method, call.arguments), price)
+        asked = _Asked(peer, call, MailboxMessage(id_, caller, call.method, call.arguments), price)
         if price and self._count_credit(actor, caller) < price:
             self.confirm(peer, call, "unpaid", b"each call costs %d, paid in advance" % price)
         elif call.verb != "call":
@@ -143,7 +143,7 @@ class Mailroom:
                 actor.record = effects.take_in(actor.record, call, asked.message)
                 self._save(actor)
                 self._settle(actor, name, asked, "done", NOTHING)
-            except effects.NoRoom as error:
+            except effects.ActorRecordFull as error:
                 self.answer(peer, call, "busy", str(error).encode())
         elif len(actor.waiting) >= WAITING_MAX or self._asked_bytes > WAITING_BYTES_MAX:
             self.answer(peer, call, "busy", b"too many calls are waiting")
@@ -156,7 +156,7 @@ class Mailroom:
 
     def read(self, key: str) -> bytes:
         record = self._load(key)
-        reading = Reading(
+        reading = ActorReading(
             state=msgspec.Raw(record.state),
             program=(record.program or self.program).hex(),
             handled=record.handled,
@@ -196,7 +196,9 @@ class Mailroom:
         is_others_turn = actor.source == "timer" and (actor.waiting or record.mailbox)
         if method and due_ms <= self._setting.date_ms and not is_others_turn:
             id_ = compute_id(holder.group, actor.address.key, method, due_ms)
-            message = Message(id_, actor.address.owner, method, record.timers[method].arguments)
+            message = MailboxMessage(
+                id_, actor.address.owner, method, record.timers[method].arguments
+            )
             actor.source = "timer"
         elif actor.waiting and actor.waiting[0].mail_before <= actor.mail_read:
             actor.source, message = "call", actor.waiting[0].message
@@ -207,11 +209,11 @@ class Mailroom:
         program = record.program or self.program
         newer = b"" if self.program in (program, record.passed_over) else self.program
         place = (holder.group, holder.fence, actor.address)
-        actor.running = Run(*place, program, newer, record.state, message)
+        actor.running = ActorRun(*place, program, newer, record.state, message)
         self.running += 1
         self._setting.step.runs.append(actor.running)
 
-    def on_effect(self, run: Run, effect: Effect) -> None:
+    def on_effect(self, run: ActorRun, effect: Effect) -> None:
         actor = self._awake.get(run.actor.key)
         if actor is None or actor.running is not run:
             return
@@ -234,7 +236,7 @@ class Mailroom:
             self._settle(actor, asked.message.id, asked, outcome, value)
         self._attend(actor)
 
-    def _advance(self, actor: _Awake, run: Run, effect: Effect) -> Effect:
+    def _advance(self, actor: _Awake, run: ActorRun, effect: Effect) -> Effect:
         """Apply a finished run to the actor's record. Returns the run's effect, or a failure if the
         effect exceeds a size limit.
         """
@@ -250,7 +252,7 @@ class Mailroom:
         if effect.outcome == "done":
             try:
                 actor.record = effects.apply_effect(actor.record, run, effect, date_ms)
-            except effects.NoRoom as error:
+            except effects.ActorRecordFull as error:
                 return Effect("failed", str(error).encode(), effect.printed)
         return effect
 
@@ -318,9 +320,9 @@ class Mailroom:
             self._awake[key] = _Awake(address, record, record.sent)
         return self._awake[key]
 
-    def _load(self, key: str) -> Record:
+    def _load(self, key: str) -> ActorRecord:
         kept = self._holder.read(ACTOR + key.encode())
-        return load(kept, Record) if kept else Record()
+        return load(kept, ActorRecord) if kept else ActorRecord()
 
     def _save(self, actor: _Awake) -> None:
         """Begin an atomic change by writing the actor's record; related writes follow at once."""
@@ -347,7 +349,7 @@ class Mailroom:
         """
         call, holder = asked.call, self._holder
         ends_ms = 0 if call.number else holder.age_ms + RECEIPT_MS
-        holder.write(RECEIPT + name, dump(Receipt(call.number, outcome, value)), 0, ends_ms)
+        holder.write(RECEIPT + name, dump(ActorReceipt(call.number, outcome, value)), 0, ends_ms)
         if asked.price:
             key, _ = self._find_payments(asked.message.caller, actor)
             holder.write(key, dump(self._load_spent(key) + asked.price))

@@ -75,13 +75,13 @@ class GroupEntry(msgspec.Struct, frozen=True, array_like=True):
     rows: Rows
 
 
-class Part(msgspec.Struct, frozen=True, tag_field="type"):
+class GroupMessage(msgspec.Struct, frozen=True, tag_field="type"):
     """Base of all messages about one group."""
 
     group: ShortId
 
 
-class GroupClaim(Part, frozen=True, tag="claim"):
+class GroupClaim(GroupMessage, frozen=True, tag="claim"):
     """Asks for the promise to refuse lower fences (Paxos's prepare). With fence 0 it only asks
     whether the receiver has lost contact with the holder too.
     """
@@ -89,7 +89,7 @@ class GroupClaim(Part, frozen=True, tag="claim"):
     fence: U63
 
 
-class GroupPromise(Part, frozen=True, tag="promise"):
+class GroupPromise(GroupMessage, frozen=True, tag="promise"):
     """The answer to a claim: the index of the last entry that the sender applied, and the undecided
     entry that it accepted after that. `has_vote` is false for a host that is new or lost its disk,
     and so may have forgotten entries.
@@ -101,14 +101,14 @@ class GroupPromise(Part, frozen=True, tag="promise"):
     has_vote: bool
 
 
-class GroupOutbid(Part, frozen=True, tag="outbid"):
+class GroupOutbid(GroupMessage, frozen=True, tag="outbid"):
     """Rejects a claim, proposal or heartbeat: the sender has promised the higher `fence`."""
 
     fence: U63
     has_vote: bool
 
 
-class GroupPropose(Part, frozen=True, tag="propose"):
+class GroupPropose(GroupMessage, frozen=True, tag="propose"):
     """Proposes the next entry; all earlier entries are decided. `is_new` is false if the holder is
     proposing a former holder's entry again.
     """
@@ -117,14 +117,14 @@ class GroupPropose(Part, frozen=True, tag="propose"):
     is_new: bool
 
 
-class GroupBeat(Part, frozen=True, tag="beat"):
+class GroupBeat(GroupMessage, frozen=True, tag="beat"):
     """The holder's heartbeat. It also says that the entries up to `applied` are decided."""
 
     fence: U63
     applied: U63
 
 
-class GroupStored(Part, frozen=True, tag="stored"):
+class GroupStored(GroupMessage, frozen=True, tag="stored"):
     """The sender has the entries up to `index`. `hosts_version` is that of the deployment as the
     sender knows it; `load` is the sender's load over all groups.
     """
@@ -136,13 +136,13 @@ class GroupStored(Part, frozen=True, tag="stored"):
     load: U63
 
 
-class GroupFetch(Part, frozen=True, tag="fetch"):
+class GroupFetch(GroupMessage, frozen=True, tag="fetch"):
     """Asks for the rows that were written after the entry `after`."""
 
     after: U63
 
 
-class GroupPage(Part, frozen=True, tag="page"):
+class GroupPage(GroupMessage, frozen=True, tag="page"):
     """The answer to a fetch: the rows last written by the entries from `after` + 1 to `until`, as
     they stand at the sender's `head`.
     """
@@ -153,13 +153,13 @@ class GroupPage(Part, frozen=True, tag="page"):
     rows: Rows
 
 
-class GroupHandOver(Part, frozen=True, tag="hand_over"):
+class GroupHandOver(GroupMessage, frozen=True, tag="hand_over"):
     """The holder of `fence` asks the receiver to take its place."""
 
     fence: U63
 
 
-class ActorCall(Part, frozen=True, tag="call"):
+class ActorCall(GroupMessage, frozen=True, tag="call"):
     """A message for the actor `key`, repeated until it is answered. `arguments` are JSON.
 
     `sender` is set if a host sends the message on behalf of an actor. All messages from one actor
@@ -175,7 +175,7 @@ class ActorCall(Part, frozen=True, tag="call"):
     arguments: Annotated[bytes, msgspec.Meta(max_length=VALUE_BYTES_MAX)]
 
 
-class ActorAnswer(Part, frozen=True, tag="answer"):
+class ActorAnswer(GroupMessage, frozen=True, tag="answer"):
     """The answer to an `ActorCall`. `value` is JSON if the outcome is `done`, and otherwise a
     reason. After `working`, `busy` or `elsewhere` the caller keeps trying. `holder` is the host
     that runs the group under `fence`, as far as the sender knows.

@@ -14,7 +14,7 @@ ACTOR, LOG, RECEIPT, SPENT, PROGRAM, NEWEST = b"a", b"l", b"r", b"s", b"p", b"n"
 _Date = Annotated[int, msgspec.Meta(ge=0, lt=1 << 47)]
 
 
-class Program(msgspec.Struct, frozen=True, omit_defaults=True):
+class ActorProgram(msgspec.Struct, frozen=True, omit_defaults=True):
     """The program that actors run, stored as JSON: a class in the Python text `source`, or the
     service at `url`.
 
@@ -37,7 +37,7 @@ class Arguments(msgspec.Struct, frozen=True, omit_defaults=True):
     are_words: bool = False
 
 
-class Message(msgspec.Struct, frozen=True, array_like=True):
+class MailboxMessage(msgspec.Struct, frozen=True, array_like=True):
     """A method to run for the account `caller`. `id` stays the same if it has to run again."""
 
     id: bytes
@@ -71,13 +71,13 @@ class Subscriber(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     is_pattern: bool = False
 
 
-class Record(msgspec.Struct, frozen=True, array_like=True):
+class ActorRecord(msgspec.Struct, frozen=True, array_like=True):
     """The persistent data of one actor."""
 
     program: bytes = b""
     """The id of the program that wrote `state`."""
     state: bytes = b"{}"
-    mailbox: tuple[Message, ...] = ()
+    mailbox: tuple[MailboxMessage, ...] = ()
     timers: dict[str, Timer] = {}
     """The timers, by method."""
     outbox: tuple[Letter, ...] = ()
@@ -88,7 +88,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True):
     """A newer program to which the state could not be migrated."""
 
 
-class Receipt(msgspec.Struct, frozen=True, array_like=True):
+class ActorReceipt(msgspec.Struct, frozen=True, array_like=True):
     """The stored answer to a call that took effect, for answering repeats."""
 
     number: int
@@ -96,7 +96,7 @@ class Receipt(msgspec.Struct, frozen=True, array_like=True):
     value: bytes
 
 
-class Run(msgspec.Struct, frozen=True, array_like=True):
+class ActorRun(msgspec.Struct, frozen=True, array_like=True):
     """A request to run one message on an actor's state. If `newer` is set, the state is first
     migrated from `program` to that newer program.
     """
@@ -107,7 +107,7 @@ class Run(msgspec.Struct, frozen=True, array_like=True):
     program: bytes
     newer: bytes
     state: bytes
-    message: Message
+    message: MailboxMessage
 
 
 class Effect(msgspec.Struct, frozen=True, array_like=True):
@@ -127,7 +127,7 @@ class Effect(msgspec.Struct, frozen=True, array_like=True):
     """Timers to set, with `due_ms` relative to now; None cancels one."""
 
 
-class Reading(msgspec.Struct, frozen=True):
+class ActorReading(msgspec.Struct, frozen=True):
     """The answer to `read`."""
 
     state: msgspec.Raw

@@ -25,7 +25,7 @@ from protocols.extras.actors.messages import (
     GroupRow,
     GroupStored,
 )
-from protocols.extras.actors.step import Setting, Standing
+from protocols.extras.actors.step import ActorSetting, PaxosState
 
 SILENCE_MS = 1_000
 """A host that has heard from the holder within this time does not support a takeover."""
@@ -44,10 +44,10 @@ class _Copying:
     again_ms: int = 0
 
 
-class Replica:
+class ActorReplica:
     """The acceptor of one group. Without stored state it takes no part until `begin`."""
 
-    def __init__(self, setting: Setting, group: bytes, standing: Standing) -> None:
+    def __init__(self, setting: ActorSetting, group: bytes, standing: PaxosState) -> None:
         self._setting = setting
         self.group = group
         self.standing = standing

@@ -1,5 +1,5 @@
 """The interface between the sans-I/O actor code and its node: the storage, the shared context
-(`Setting`), and the actions to perform (`ActorStep`).
+(`ActorSetting`), and the actions to perform (`ActorStep`).
 
 Actors are replicated in groups. A group's state is stored as key-value rows, and each row has the
 `index` of the replicated entry that last wrote it.
@@ -13,12 +13,12 @@ import msgspec
 
 from protocols.extras.actors.deployment import ActorAddress, Deployment
 from protocols.extras.actors.messages import AnyPart, GroupEntry, GroupHead, GroupRow
-from protocols.extras.actors.records import Run
+from protocols.extras.actors.records import ActorRun
 
 NOTHING_YET = GroupHead(0, (), 0, 0)
 
 
-class Standing(msgspec.Struct, array_like=True):
+class PaxosState(msgspec.Struct, array_like=True):
     """A host's durable Paxos state for one group of actors, apart from the group's rows."""
 
     owner: bytes
@@ -30,12 +30,12 @@ class Standing(msgspec.Struct, array_like=True):
     accepted: GroupEntry | None = None
 
 
-class Store(Protocol):
+class ActorStorage(Protocol):
     """A host's storage. Changes are visible at once; a crash undoes those since the last sync."""
 
-    def list_standings(self) -> dict[bytes, Standing]: ...
+    def list_standings(self) -> dict[bytes, PaxosState]: ...
 
-    def save(self, group: bytes, standing: Standing) -> None: ...
+    def save(self, group: bytes, standing: PaxosState) -> None: ...
 
     def get(self, group: bytes, key: bytes) -> bytes | None: ...
 
@@ -63,18 +63,18 @@ class ActorStep:
 
     sends: list[tuple[bytes, AnyPart]] = field(default_factory=list)
     vows: list[tuple[bytes, AnyPart]] = field(default_factory=list)
-    runs: list[Run] = field(default_factory=list)
+    runs: list[ActorRun] = field(default_factory=list)
     wants_fence: list[bytes] = field(default_factory=list)
 
 
 @dataclass(slots=True)
-class Setting:
+class ActorSetting:
     """The context shared by all actor code on one host. The node's driver sets `now_ms` and
     `date_ms` before it passes in each input.
     """
 
     me: bytes
-    store: Store
+    store: ActorStorage
     find: Callable[[bytes, str], Deployment | None]
     """Looks up a deployment by owner and name."""
     count_paid: Callable[[bytes, ActorAddress], int]

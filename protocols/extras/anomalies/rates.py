@@ -31,7 +31,7 @@ class Unusual:
     since_ms: int
 
 
-class Rates:
+class TrialRates:
     """The newest trials of each subject, each with its time and whether it was a hit."""
 
     def __init__(self) -> None:

@@ -34,7 +34,7 @@ from crdt.facts import (
 from crdt.stake import OWNED_BUCKETS
 from crdt.tasks import get_task
 from protocols.bounded import put_newest
-from protocols.extras.anomalies.rates import SUBJECTS_MAX, Rates, Unusual
+from protocols.extras.anomalies.rates import SUBJECTS_MAX, TrialRates, Unusual
 from protocols.extras.anomalies.robust import PPM, compute_median, find_high, find_low
 
 Kind = Literal[
@@ -116,7 +116,7 @@ class _Task:
     times of such tasks differ by design."""
 
 
-class Watch:
+class AnomalyWatch:
     """Collects the statistics. Pass the log's records (facts) to `apply` in order, and each batch's
     signers to `note_votes`. `list_anomalies` returns the findings.
     """
@@ -124,12 +124,12 @@ class Watch:
     def __init__(self) -> None:
         self._tasks: dict[bytes, _Task] = {}
         self._auction_bidders: dict[bytes, set[bytes]] = {}
-        self._failures = Rates()
-        self._withheld = Rates()
-        self._verdicts = Rates()
-        self._low_payments = Rates()
-        self._votes = Rates()
-        self._view_changes = Rates()
+        self._failures = TrialRates()
+        self._withheld = TrialRates()
+        self._verdicts = TrialRates()
+        self._low_payments = TrialRates()
+        self._votes = TrialRates()
+        self._view_changes = TrialRates()
         self._run_times: dict[tuple[bytes, bytes], deque[tuple[int, int]]] = {}
         """By (capability, seller): when each result was committed, and how long after the award."""
         self._prices: dict[bytes, deque[tuple[int, int]]] = {}
@@ -180,7 +180,7 @@ class Watch:
         if self._place is not None:
             last_epoch, last_view = self._place
             if last_epoch != epoch:
-                self._votes = Rates()  # former members cannot vote, and views restart at 0
+                self._votes = TrialRates()  # former members cannot vote, and views restart at 0
             else:
                 self._view_changes.note(b"", time_ms, view > last_view)
         self._place = (epoch, view)
@@ -284,7 +284,7 @@ class Watch:
     # --- reporting ---------------------------------------------------------------------------
 
     def _list_rate_anomalies(self) -> Iterator[Anomaly]:
-        high: tuple[tuple[Kind, Rates, int, int], ...] = (
+        high: tuple[tuple[Kind, TrialRates, int, int], ...] = (
             ("fails_often", self._failures, AGREEMENTS_MIN, FAIL_FLOOR_PPM),
             ("withholds_bids", self._withheld, BIDS_MIN, WITHHOLD_FLOOR_PPM),
             ("pays_little", self._low_payments, ANSWERS_MIN, PAYS_LITTLE_FLOOR_PPM),

@@ -16,9 +16,9 @@ from crdt.tasks import TaskRow
 from identity.errors import EconodeError
 from protocols.agents.strategies import Cost
 from protocols.extras.ask.past import count_bad, expect_price, is_unrepeatable, is_unwanted
-from protocols.extras.ask.rules import Rule, Stakes
+from protocols.extras.ask.rules import AskRule, Stakes
 from protocols.ledger.named_rules import SINCE
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.state import EconomyState
 from protocols.ledger.task_rules.prices import is_halted
 from protocols.ledger.task_terms import (
@@ -27,8 +27,8 @@ from protocols.ledger.task_terms import (
     compute_lease_ms,
 )
 from protocols.tasks.quotes import (
-    Seller,
-    Supply,
+    QuotedSeller,
+    SellerSupply,
     add_check_fee,
     choose_budget,
     choose_mechanism,
@@ -46,7 +46,7 @@ ROOM_PERCENT = 150
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class AskRequest:
     """A buyer's request. `budget` is the most that it may cost in all, with checks and fee. If
     `follows_asks` is set, the buyer named no budget, and it is derived from the sellers' prices.
     """
@@ -75,23 +75,26 @@ class Way:
     offered: OfferedCapability
     agents: Mapping[bytes, int]
     past: Sequence[TaskRow]
-    supply: Supply | None = None
+    supply: SellerSupply | None = None
 
-    def get_supply(self) -> Supply:
+    def get_supply(self) -> SellerSupply:
         """The sellers' prices: their price lists, or else their amounts in `agents`."""
         is_member = self.state.committee.is_member
-        return self.supply or Supply(
-            [Seller(k, is_member(k), Cost(ask) if ask else None) for k, ask in self.agents.items()]
+        return self.supply or SellerSupply(
+            [
+                QuotedSeller(k, is_member(k), Cost(ask) if ask else None)
+                for k, ask in self.agents.items()
+            ]
         )
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class ChosenTask:
     """The chosen task, with its `terms` and `budget`. It costs at most `most` credits in all, and
     probably `expected`. `bad` is (the buyer's recent such tasks that ended badly, all of them).
     """
 
-    rule: Rule
+    rule: AskRule
     way: Way
     terms: TaskTerms
     budget: int
@@ -105,8 +108,8 @@ class Unfit(EconodeError):
 
 
 def choose(
-    rules: Sequence[Rule], request: Request, ways: Sequence[Way]
-) -> tuple[Choice, list[str]]:
+    rules: Sequence[AskRule], request: AskRequest, ways: Sequence[Way]
+) -> tuple[ChosenTask, list[str]]:
     """The choice of the first fitting row, and the reasons against other modes. Raises Unfit."""
     against: dict[int, str] = {}
     for rule in rules:
@@ -128,7 +131,7 @@ def _get_mode(way: Way) -> str:
     return way.offered.verification
 
 
-def _applies(rule: Rule, request: Request, way: Way) -> bool:
+def _applies(rule: AskRule, request: AskRequest, way: Way) -> bool:
     return (
         rule.mode == _get_mode(way)
         and request.stakes in rule.stakes
@@ -144,14 +147,14 @@ def _list_reasons(ways: Sequence[Way], reasons: Mapping[int, str]) -> list[str]:
     ]
 
 
-def _rank(choice: Choice) -> tuple[bool, int, int]:
+def _rank(choice: ChosenTask) -> tuple[bool, int, int]:
     """The sort key of choices. A committee that tolerates no fault comes last, however cheap."""
     committee = choice.way.state.committee
     size = committee.n if choice.rule.committee == "largest" else 0
     return committee.f == 0, -size, choice.expected or choice.most
 
 
-def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choice:
+def _follow(rule: AskRule, request: AskRequest, way: Way, ways: Sequence[Way]) -> ChosenTask:
     """The task that `rule` chooses for this option. Raises Unfit."""
     state = way.state
     beside = [each for each in ways if each.committee == way.committee]
@@ -176,16 +179,16 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
         budget = min(budget, each * count_paid_sellers(terms))
     try:
         check_terms(state.parameters, terms, request.duration_ms, budget)
-    except Refused as refused:
+    except OperationRefused as refused:
         raise Unfit(_explain_refusal(state, terms, refused.reason)) from None
     if way.supply and (asks := supply.list_asks(request.input_bytes)):
         price = estimate_award_price(asks, terms, budget)
     most = compute_max_cost(state, terms, budget)
     expected = _expect_cost(state, terms, budget, price)
-    return Choice(rule, way, terms, budget, most, expected, (bad, known))
+    return ChosenTask(rule, way, terms, budget, most, expected, (bad, known))
 
 
-def _check_way(request: Request, way: Way, beside: Sequence[Way]) -> None:
+def _check_way(request: AskRequest, way: Way, beside: Sequence[Way]) -> None:
     # Anybody can offer a capability under a popular name. So refuse a mode that has fewer than half
     # the sellers of another mode: a few sellers could otherwise capture all requests. `exact` is
     # not compared with `accepted`, so unchecked sellers cannot displace checked work.
@@ -200,7 +203,7 @@ def _check_way(request: Request, way: Way, beside: Sequence[Way]) -> None:
 
 
 def _choose_size(
-    rule: Rule, request: Request, way: Way, price: int | None
+    rule: AskRule, request: AskRequest, way: Way, price: int | None
 ) -> tuple[TaskTerms, int]:
     """Choose the number of voters or judges, and return the terms and their largest budget.
 
@@ -228,7 +231,7 @@ def _choose_size(
     return terms, budget
 
 
-def _list_possible(rule: Rule, way: Way) -> list[tuple[int, int]]:
+def _list_possible(rule: AskRule, way: Way) -> list[tuple[int, int]]:
     """The rule's numbers of voters or judges for which there are enough sellers, as (at first, at
     most). Raises Unfit if there is none.
     """
@@ -246,7 +249,7 @@ def _list_possible(rule: Rule, way: Way) -> list[tuple[int, int]]:
     return [(first, most) for first, most in sizes if most + beside <= count]
 
 
-def _make_terms(rule: Rule, request: Request, way: Way, first: int, most: int) -> TaskTerms:
+def _make_terms(rule: AskRule, request: AskRequest, way: Way, first: int, most: int) -> TaskTerms:
     form = way.offered.answers
     votes = None
     if rule.mode == "votes" and form:

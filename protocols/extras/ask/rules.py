@@ -17,7 +17,7 @@ AGENTS_DEFAULT = 3
 _Agents = Annotated[int, msgspec.Meta(ge=1, le=SEATS_MAX)]
 
 
-class Rule(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+class AskRule(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """One row; docs/extras/ask.md explains the columns. Raises ValueError for columns that
     contradict each other."""
 
@@ -66,15 +66,15 @@ class Rule(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
 _HIGH: tuple[Stakes, ...] = ("high",)
 _NOT_HIGH: tuple[Stakes, ...] = ("low", "normal")
 RULES = (
-    Rule("safest rerun", "exact", stakes=_HIGH, bad_percent_max=30, committee="largest"),
-    Rule("rerun", "exact", bad_percent_max=30),
-    Rule("large panel", "judged", stakes=_HIGH, bad_percent_max=50, agents_min=5, agents=9),
-    Rule("small panel", "judged", stakes=("low",), bad_percent_max=50, agents=5),
-    Rule("panel", "judged", bad_percent_max=50, agents_min=3, agents=7),
-    Rule("large vote", "votes", stakes=_HIGH, agents=5, agents_max=7, committee="largest"),
-    Rule("vote", "votes", agents=3, agents_max=5),
-    Rule("panel anyway", "judged", agents=3),
-    Rule("rerun anyway", "exact"),
-    Rule("unchecked", "accepted", stakes=_NOT_HIGH),
+    AskRule("safest rerun", "exact", stakes=_HIGH, bad_percent_max=30, committee="largest"),
+    AskRule("rerun", "exact", bad_percent_max=30),
+    AskRule("large panel", "judged", stakes=_HIGH, bad_percent_max=50, agents_min=5, agents=9),
+    AskRule("small panel", "judged", stakes=("low",), bad_percent_max=50, agents=5),
+    AskRule("panel", "judged", bad_percent_max=50, agents_min=3, agents=7),
+    AskRule("large vote", "votes", stakes=_HIGH, agents=5, agents_max=7, committee="largest"),
+    AskRule("vote", "votes", agents=3, agents_max=5),
+    AskRule("panel anyway", "judged", agents=3),
+    AskRule("rerun anyway", "exact"),
+    AskRule("unchecked", "accepted", stakes=_NOT_HIGH),
 )
 """The default table, for owners that have none of their own."""

@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
-from protocols.extras.ask.choice import Choice
+from protocols.extras.ask.choice import ChosenTask
 
 
-def explain(choice: Choice, against: Sequence[str]) -> str:
+def explain(choice: ChosenTask, against: Sequence[str]) -> str:
     """Describe the choice. `against` lists the reasons against other ways of checking."""
     about = "" if choice.expected is None else f"about {choice.expected}, "
     parts = [
@@ -19,7 +19,7 @@ def explain(choice: Choice, against: Sequence[str]) -> str:
     return "; ".join([*parts, *against])
 
 
-def _tell_who(choice: Choice) -> str:
+def _tell_who(choice: ChosenTask) -> str:
     terms = choice.terms
     count = len(choice.way.agents)
     if votes := terms.votes:

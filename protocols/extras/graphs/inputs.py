@@ -18,7 +18,7 @@ Place = tuple[str, int]
 """A task of a graph: its step, and its number from 0."""
 
 
-class Job(msgspec.Struct, frozen=True):
+class GraphWithFiles(msgspec.Struct, frozen=True):
     """A graph with the files that it names."""
 
     graph: Graph
@@ -29,7 +29,7 @@ class Job(msgspec.Struct, frozen=True):
         return [bytes.fromhex(file.digest) for file in self.files[mention]]
 
 
-class Piece(NamedTuple):
+class InputPiece(NamedTuple):
     """A part of an input: a blob, or with `is_printed` the standard output in a script's result."""
 
     digest: bytes
@@ -41,7 +41,7 @@ class Inputs:
     method's `contents` must hold, by digest, the blobs that `list_blobs` names.
     """
 
-    def __init__(self, job: Job, get_outputs: Callable[[str], Sequence[bytes]]) -> None:
+    def __init__(self, job: GraphWithFiles, get_outputs: Callable[[str], Sequence[bytes]]) -> None:
         self._job = job
         self._get_outputs = get_outputs
         self._lists: dict[str, tuple[bytes, ...]] = {}
@@ -88,29 +88,31 @@ class Inputs:
             self._lists[name] = split(value, step.each, f"step.{name}")
         return self._lists[name]
 
-    def _list_pieces(self, place: Place) -> list[Piece]:
+    def _list_pieces(self, place: Place) -> list[InputPiece]:
         """The pieces that make up a task's input, in order."""
         name, number = place
         step = self._job.graph.step[name]
         if step.files:
-            return [Piece(self._job.get_files(step.files)[number])]
+            return [InputPiece(self._job.get_files(step.files)[number])]
         if step.file:
-            return [Piece(self._job.get_files(step.file)[0])]
+            return [InputPiece(self._job.get_files(step.file)[0])]
         if step.each != "output":
             return [piece for source in step.list_sources() for piece in self.list_results(source)]
         for source in step.list_sources():
             outputs = self._get_outputs(source)
             if number < len(outputs):
-                return [Piece(outputs[number], bool(self._job.graph.step[source].script))]
+                return [InputPiece(outputs[number], bool(self._job.graph.step[source].script))]
             number -= len(outputs)
         raise GraphError("the steps before it have fewer tasks", f"step.{name}")
 
-    def list_results(self, name: str) -> list[Piece]:
+    def list_results(self, name: str) -> list[InputPiece]:
         """The results of a step's tasks."""
         is_script = bool(self._job.graph.step[name].script)
-        return [Piece(digest, is_script) for digest in self._get_outputs(name)]
+        return [InputPiece(digest, is_script) for digest in self._get_outputs(name)]
 
-    def _join(self, step: Step, pieces: Sequence[Piece], contents: Mapping[bytes, bytes]) -> bytes:
+    def _join(
+        self, step: Step, pieces: Sequence[InputPiece], contents: Mapping[bytes, bytes]
+    ) -> bytes:
         if step.text is not None:
             return step.text.encode()
         return join([read_piece(piece, contents) for piece in pieces])
@@ -125,7 +127,7 @@ class Inputs:
         return pack(source, value, step.arguments, attached, step.fuel)
 
 
-def read_piece(piece: Piece, contents: Mapping[bytes, bytes]) -> bytes:
+def read_piece(piece: InputPiece, contents: Mapping[bytes, bytes]) -> bytes:
     """The bytes of a piece. Raises GraphError for a malformed result of a script."""
     data = contents[piece.digest]
     return read_printed(data)[0] if piece.is_printed else data

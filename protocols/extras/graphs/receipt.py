@@ -17,7 +17,7 @@ from crdt.log import compute_root
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, compute_price_share
 from identity.errors import InvalidSchema
 from protocols.extras.graphs.graph import File, Graph, GraphError, read_graph
-from protocols.extras.graphs.inputs import Inputs, Job, Piece, join, read_piece
+from protocols.extras.graphs.inputs import GraphWithFiles, InputPiece, Inputs, join, read_piece
 from protocols.ledger.proofs.light import Anchor, decode_bundle, verify_bundle
 
 BLOB_BYTES_MAX = 32 * 1024 * 1024
@@ -40,7 +40,7 @@ class Made(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     item: Annotated[int, msgspec.Meta(ge=0)] | msgspec.UnsetType = msgspec.UNSET
 
 
-class Receipt(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class GraphReceipt(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """A graph's receipt. `tasks` are by step. `blobs` are those needed to rebuild the inputs, and
     the final results. `proofs` are light proofs (`protocols/ledger/proofs/light.py`). `packs` has
     the concatenated leaves of each pack's Merkle tree. Bytes are base64.
@@ -69,7 +69,7 @@ class Checked:
     results: Mapping[str, bytes]
 
 
-def list_blobs(job: Job, inputs: Inputs, counts: Mapping[str, int]) -> set[bytes]:
+def list_blobs(job: GraphWithFiles, inputs: Inputs, counts: Mapping[str, int]) -> set[bytes]:
     """The digests of the blobs that a receipt must hold."""
     needed: set[bytes] = set()
     for name, count in counts.items():
@@ -81,7 +81,7 @@ def list_blobs(job: Job, inputs: Inputs, counts: Mapping[str, int]) -> set[bytes
     return needed
 
 
-def check_receipt(receipt: Receipt, anchor: Anchor, now_ms: int) -> Checked:
+def check_receipt(receipt: GraphReceipt, anchor: Anchor, now_ms: int) -> Checked:
     """Verify a receipt. Raises StaleAnchor, or InvalidBytes if anything in it is not proven."""
     try:
         read_graph(msgspec.to_builtins(receipt.graph))
@@ -98,9 +98,9 @@ class _Contents(dict[bytes, bytes]):
 
 
 class _Checker:
-    def __init__(self, receipt: Receipt, anchor: Anchor, now_ms: int) -> None:
+    def __init__(self, receipt: GraphReceipt, anchor: Anchor, now_ms: int) -> None:
         self._receipt = receipt
-        self._job = Job(receipt.graph, receipt.files)
+        self._job = GraphWithFiles(receipt.graph, receipt.files)
         self._contents = _Contents((hashlib.sha256(b).digest(), b) for b in receipt.blobs)
         self._inputs = Inputs(self._job, self._list_outputs)
         self._opened: dict[str, TaskOpened] = {}
@@ -206,7 +206,7 @@ class _Checker:
         return hashlib.sha256(read_result(self._inputs.list_results(name), self._contents)).digest()
 
 
-def read_result(pieces: list[Piece], contents: Mapping[bytes, bytes]) -> bytes:
+def read_result(pieces: list[InputPiece], contents: Mapping[bytes, bytes]) -> bytes:
     """A step's whole result: the joined results of its tasks. Raises GraphError."""
     return join([read_piece(piece, contents) for piece in pieces])
 

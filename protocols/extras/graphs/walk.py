@@ -24,7 +24,7 @@ ENDED: tuple[WalkState, ...] = ("done", "failed", "cancelled")
 TOO_DEAR = "the rest of the budget is less than the next task can cost"
 
 
-class Item(msgspec.Struct, array_like=True):
+class StepItem(msgspec.Struct, array_like=True):
     """One unit of a step's work, which runs as a task or as part of a pack.
 
     `task`, `input` and `output` belong to the last attempt. `held` is the credits that the item may
@@ -57,7 +57,7 @@ class Item(msgspec.Struct, array_like=True):
         return not self.number
 
 
-class Pack(msgspec.Struct, array_like=True):
+class StepPack(msgspec.Struct, array_like=True):
     """A task with several items of one step. `output` is the digest of its whole result."""
 
     places: tuple[Place, ...]
@@ -84,25 +84,25 @@ class Opening(msgspec.Struct, array_like=True, frozen=True):
         return [self.places[start:end] for start, end in pairwise(ends)]
 
 
-class Progress(msgspec.Struct):
+class WalkProgress(msgspec.Struct):
     """The state that must survive a restart. `items` has the steps whose task count is known."""
 
     budget: int
     spent: int = 0
     retried: int = 0
-    items: dict[str, list[Item]] = {}
+    items: dict[str, list[StepItem]] = {}
     openings: list[Opening] = []
     failure: str = ""
     """Why no further task is begun; empty unless the graph has failed."""
     is_cancelled: bool = False
-    packs: dict[bytes, Pack] = {}
+    packs: dict[bytes, StepPack] = {}
     """The packs, by task id."""
 
 
-class Walk:
+class GraphWalk:
     """The scheduler of one graph. `counts` are the most tasks of each step (`graph.count_most`)."""
 
-    def __init__(self, graph: Graph, counts: Mapping[str, int], progress: Progress) -> None:
+    def __init__(self, graph: Graph, counts: Mapping[str, int], progress: WalkProgress) -> None:
         self.graph = graph
         self.progress = progress
         self._counts = counts
@@ -137,12 +137,12 @@ class Walk:
         """The most that the tasks under way may still cost."""
         return sum(item.held for _, item in self.list_items())
 
-    def list_items(self) -> Iterator[tuple[Place, Item]]:
+    def list_items(self) -> Iterator[tuple[Place, StepItem]]:
         for name, items in self.progress.items.items():
             for number, item in enumerate(items):
                 yield (name, number), item
 
-    def get(self, place: Place) -> Item:
+    def get(self, place: Place) -> StepItem:
         return self.progress.items[place[0]][place[1]]
 
     def list_fellows(self, place: Place) -> tuple[Place, ...]:
@@ -197,7 +197,7 @@ class Walk:
             most = self._counts[name]
             self.stop(f"step {name}: the list has {count} elements, and most = {most}")
         else:
-            self.progress.items[name] = [Item() for _ in range(count)]
+            self.progress.items[name] = [StepItem() for _ in range(count)]
 
     def widen(self, costs: Mapping[str, int], fee: int) -> None:
         """If the user named no budget, raise the budget to cover all steps at these `costs` per
@@ -250,7 +250,7 @@ class Walk:
             self.stop(short)
         return taken
 
-    def _list_ready(self, name: str) -> Iterator[tuple[int, Item]]:
+    def _list_ready(self, name: str) -> Iterator[tuple[int, StepItem]]:
         """The step's waiting tasks whose inputs are ready."""
         items = self.progress.items.get(name, [])
         step = self.graph.step[name]
@@ -305,7 +305,7 @@ class Walk:
         self.progress.openings.remove(opening)
         for places, task in zip(opening.list_tasks(), tasks, strict=True):
             if len(places) > 1:
-                self.progress.packs[task] = Pack(places)
+                self.progress.packs[task] = StepPack(places)
             for number, item in enumerate(map(self.get, places)):
                 item.state = "open"
                 item.task = task

@@ -28,7 +28,7 @@ from protocols.ledger.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 CLOSING_MS = 500
 """From version 5 of the rules on, a Dutch auction's deadline is this long after its clock reaches
@@ -37,7 +37,7 @@ the agreed time runs ahead."""
 
 
 def commit(books: Books, auction: Auction, signer: bytes, item: CommitAuctionBid) -> None:
-    """Take a sealed bid with its deposit, or a pass. Raises Refused."""
+    """Take a sealed bid with its deposit, or a pass. Raises OperationRefused."""
     if not auction.terms.bidders:
         floods.take_bid(books, signer)
     weight_ppm = check_seal(books, auction, signer, is_pass=item.commitment is None)
@@ -59,16 +59,17 @@ def commit(books: Books, auction: Auction, signer: bytes, item: CommitAuctionBid
 
 
 def check_seal(books: Books, auction: Auction, signer: bytes, *, is_pass: bool) -> int:
-    """Check that `signer` may commit to a bid or pass now; return its weight. Raises Refused."""
+    """Check that `signer` may commit to a bid or pass now; return its weight. Raises
+    OperationRefused."""
     if auction.stage != "auction_commit":
-        raise Refused("too_late" if auction.terms.kind in SEALED_KINDS else "not_sealed")
+        raise OperationRefused("too_late" if auction.terms.kind in SEALED_KINDS else "not_sealed")
     weight_ppm = check_bidder(books, auction, signer)
     if signer in auction.bids:
-        raise Refused("already_bid")
+        raise OperationRefused("already_bid")
     if is_pass and not auction.terms.bidders:
-        raise Refused("not_asked")
+        raise OperationRefused("not_asked")
     if len(auction.bids) >= count_bidders_max(books.parameters, auction.terms, books.semantics):
-        raise Refused("too_many_bidders")
+        raise OperationRefused("too_many_bidders")
     return weight_ppm
 
 
@@ -88,11 +89,11 @@ def close_commits(books: Books, auction: Auction) -> None:
 
 
 def reveal(books: Books, auction: Auction, signer: bytes, item: RevealAuctionBid) -> None:
-    """Open a sealed bid. Raises Refused."""
+    """Open a sealed bid. Raises OperationRefused."""
     if auction.stage != "auction_reveal":
-        raise Refused("too_early" if auction.stage == "auction_commit" else "too_late")
+        raise OperationRefused("too_early" if auction.stage == "auction_commit" else "too_late")
     if signer not in auction.waiting:
-        raise Refused("nothing_to_reveal")
+        raise OperationRefused("nothing_to_reveal")
     bid = auction.bids[signer]
     committee = books.committee
     priced = [(bundle.lots, bundle.price) for bundle in item.bundles]
@@ -100,31 +101,32 @@ def reveal(books: Books, auction: Auction, signer: bytes, item: RevealAuctionBid
         committee.network, committee.id, auction.id, signer, priced, item.salt
     )
     if seal != bid.commitment:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     fault = bundles.find_fault(auction.terms, item.bundles, books.parameters.auction_bundles_max)
     if fault is not None:
-        raise Refused(fault)
+        raise OperationRefused(fault)
     bid.bundles = item.bundles
     books.emit(AuctionBidRevealed(auction=auction.id, bidder=signer, bundles=item.bundles))
     books.hear(auction, signer)
 
 
 def place_bid(books: Books, auction: Auction, signer: bytes, item: PlaceBid) -> None:
-    """Take an open bid that beats the standing one, and free that one's deposit. Raises Refused."""
+    """Take an open bid that beats the standing one, and free that one's deposit. Raises
+    OperationRefused."""
     terms = auction.terms
     floods.take_bid(books, signer)
     if auction.stage != "auction_bid":
-        raise Refused("too_late" if terms.kind == "english" else "not_english")
+        raise OperationRefused("too_late" if terms.kind == "english" else "not_english")
     weight_ppm = check_bidder(books, auction, signer)
     if not open_prices.is_within(terms, item.price):
-        raise Refused("price_out_of_range")
+        raise OperationRefused("price_out_of_range")
     standing = get_standing(auction)
     if standing is not None:
         if standing.bidder == signer:
-            raise Refused("already_best")
+            raise OperationRefused("already_best")
         price = standing.bundles[0].price
         if not open_prices.beats(terms, item.price, weight_ppm, (price, standing.weight_ppm)):
-            raise Refused("bid_too_small")
+            raise OperationRefused("bid_too_small")
     moves = _lock_open_deposit(books, auction, signer, item.price)
     auction.placed.pop(signer, None)
     if len(auction.placed) >= books.parameters.auction_bidders_max:
@@ -139,7 +141,8 @@ def place_bid(books: Books, auction: Auction, signer: bytes, item: PlaceBid) -> 
 
 
 def _lock_open_deposit(books: Books, auction: Auction, signer: bytes, price: int) -> list[Part]:
-    """The moves that free the standing bid's deposit and lock that of a new one. Raises Refused."""
+    """The moves that free the standing bid's deposit and lock that of a new one. Raises
+    OperationRefused."""
     moves: list[Part] = []
     if (standing := get_standing(auction)) is not None:
         freed = compute_open_deposit(books, auction, standing.bundles[0].price)
@@ -164,10 +167,10 @@ def _record_placed(books: Books, auction: Auction, bid: AuctionBid, moves: list[
 
 def accept_price(books: Books, auction: Auction, signer: bytes, item: AcceptPrice) -> None:
     """Take an acceptance in a dutch auction. Before version 5 it ends the auction, at the price of
-    this batch's time. Raises Refused."""
+    this batch's time. Raises OperationRefused."""
     terms = auction.terms
     if auction.stage != "auction_accept":
-        raise Refused("too_late" if terms.kind == "dutch" else "not_dutch")
+        raise OperationRefused("too_late" if terms.kind == "dutch" else "not_dutch")
     weight_ppm = check_bidder(books, auction, signer)
     if books.rules.earliest_dutch:
         _place_acceptance(books, auction, signer, item.limit, weight_ppm)
@@ -176,7 +179,7 @@ def accept_price(books: Books, auction: Auction, signer: bytes, item: AcceptPric
     price = open_prices.compute_dutch_price(terms, elapsed_ms, weight_ppm)
     worse = price > item.limit if terms.direction == "forward" else price < item.limit
     if worse:
-        raise Refused("price_beyond_limit")
+        raise OperationRefused("price_beyond_limit")
     locked = _lock_open_deposit(books, auction, signer, price)
     single = bundles.make_single(price)
     auction.placed[signer] = AuctionBid(signer, weight_ppm, single, books.time_ms)
@@ -192,11 +195,11 @@ def _place_acceptance(
     terms = auction.terms
     elapsed_ms = open_prices.find_dutch_step(terms, limit, weight_ppm)
     if elapsed_ms is None:
-        raise Refused("price_beyond_limit")
+        raise OperationRefused("price_beyond_limit")
     if signer in auction.placed:
-        raise Refused("already_best")
+        raise OperationRefused("already_best")
     if elapsed_ms > find_last_winning_ms(auction, signer):
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     price = open_prices.compute_dutch_price(terms, elapsed_ms, weight_ppm)
     moves = _lock_open_deposit(books, auction, signer, price)
     bid = AuctionBid(signer, weight_ppm, bundles.make_single(price), auction.opened_ms + elapsed_ms)

@@ -15,18 +15,18 @@ from protocols.ledger.auction_model import Agreement, Auction
 from protocols.ledger.auctions.phases import enter_phase, remove_auction
 from protocols.ledger.books import Books
 from protocols.ledger.operations.auctions import AcceptDelivery, Deliver
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 
 def deliver(books: Books, auction: Auction, signer: bytes, item: Deliver) -> None:
-    """Record the seller's claim that it has delivered. Raises Refused."""
+    """Record the seller's claim that it has delivered. Raises OperationRefused."""
     agreement = _find_agreement(auction, item.winner)
     if signer != get_seller(auction, item.winner):
-        raise Refused("not_yours")
+        raise OperationRefused("not_yours")
     if auction.stage != "auction_delivery":
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     if agreement.delivered:
-        raise Refused("already_delivered")
+        raise OperationRefused("already_delivered")
     agreement.delivered = True
     books.emit(
         Delivered(
@@ -42,12 +42,13 @@ def deliver(books: Books, auction: Auction, signer: bytes, item: Deliver) -> Non
 
 
 def accept_delivery(books: Books, auction: Auction, signer: bytes, item: AcceptDelivery) -> None:
-    """Pay the share of the price that the payer accepts; the rest burns. Raises Refused."""
+    """Pay the share of the price that the payer accepts; the rest burns. Raises
+    OperationRefused."""
     agreement = _find_agreement(auction, item.winner)
     if signer != get_payer(auction, item.winner):
-        raise Refused("not_yours")
+        raise OperationRefused("not_yours")
     if not agreement.delivered:
-        raise Refused("not_delivered")
+        raise OperationRefused("not_delivered")
     paid = compute_share(agreement.award.price, item.paid_ppm)
     _end_agreement(books, auction, item.winner, "accepted", paid)
     if not any(get_payer(auction, winner) == signer for winner in auction.agreements):
@@ -88,7 +89,7 @@ def get_payer(auction: Auction, winner: bytes) -> bytes:
 def _find_agreement(auction: Auction, winner: bytes) -> Agreement:
     agreement = auction.agreements.get(winner)
     if agreement is None:
-        raise Refused("no_agreement")
+        raise OperationRefused("no_agreement")
     return agreement
 
 

@@ -7,15 +7,15 @@ and may bid only once, as in a task's auction, are not limited.
 """
 
 from protocols.ledger.books import Books
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 
 def take_bid(books: Books, bidder: bytes) -> None:
-    """Count a bid that is about to be made. Raises Refused: `bid_flood`."""
+    """Count a bid that is about to be made. Raises OperationRefused: `bid_flood`."""
     parameters = books.parameters
     used_until_ms = max(books.bidders.get(bidder, 0), books.time_ms) + parameters.bid_interval_ms
     if used_until_ms - books.time_ms > parameters.bid_burst * parameters.bid_interval_ms:
-        raise Refused("bid_flood")
+        raise OperationRefused("bid_flood")
     books.bidders[bidder] = used_until_ms
 
 

@@ -23,18 +23,18 @@ from protocols.ledger.books import Books
 from protocols.ledger.market_model import find_right
 from protocols.ledger.operations.auctions import CancelAuction, OpenAuction
 from protocols.ledger.operations.ordered import OrderedOperation
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 
 def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> None:
-    """Check the terms, and open the signer's auction. Raises Refused."""
+    """Check the terms, and open the signer's auction. Raises OperationRefused."""
     opener = ordered.signer
     terms = body.terms
     parameters = books.parameters
     if books.is_banned(opener):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     if len(books.auctions) >= parameters.auctions_open_max:
-        raise Refused("too_many_auctions")
+        raise OperationRefused("too_many_auctions")
     check_terms(parameters, opener, terms, books.semantics)
     committee = books.committee
     nonce = ordered.operation.nonce
@@ -44,7 +44,8 @@ def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> 
 
 
 def begin_auction(books: Books, id_: bytes, opener: bytes, terms: AuctionTerms) -> None:
-    """Begin an auction by terms that were checked. Raises Refused when the opener cannot pay."""
+    """Begin an auction by terms that were checked. Raises OperationRefused when the opener cannot
+    pay."""
     parameters = books.parameters
     escrow = compute_budget(terms)
     deposit = compute_seller_deposit(parameters, terms) * count_awards_max(terms)
@@ -82,7 +83,7 @@ def begin_auction(books: Books, id_: bytes, opener: bytes, terms: AuctionTerms) 
 
 
 def cancel_auction(books: Books, signer: bytes, body: CancelAuction) -> None:
-    """Take an auction back before the first bid. Raises Refused."""
+    """Take an auction back before the first bid. Raises OperationRefused."""
     auction = check_cancelling(books, signer, body.auction)
     opener = auction.opener
     books.emit(
@@ -99,14 +100,14 @@ def cancel_auction(books: Books, signer: bytes, body: CancelAuction) -> None:
 
 
 def check_cancelling(books: Books, signer: bytes, id_: bytes) -> Auction:
-    """The auction, if `signer` may take it back now. Raises Refused."""
+    """The auction, if `signer` may take it back now. Raises OperationRefused."""
     auction = find_auction(books, id_)
     if signer != auction.opener:
-        raise Refused("not_yours")
+        raise OperationRefused("not_yours")
     if find_right(books.variables.values(), auction.id) is not None:
-        raise Refused("right_to_a_variable")
+        raise OperationRefused("right_to_a_variable")
     if auction.stage not in OPEN_PHASES or auction.bids or auction.placed:
-        raise Refused("bids_are_in")
+        raise OperationRefused("bids_are_in")
     return auction
 
 
@@ -185,7 +186,7 @@ def speak[Item](
     handle: Callable[[Books, Auction, bytes, Item], None],
 ) -> None:
     """Execute an operation of `signer` on an auction by calling `handle`. Even if it is refused, it
-    was ordered, so inventories no longer keep the phase open for `signer`. Raises Refused.
+    was ordered, so inventories no longer keep the phase open for `signer`. Raises OperationRefused.
     """
     auction = find_auction(books, id_)
     auction.inventories = {
@@ -199,20 +200,20 @@ def speak[Item](
 def find_auction(books: Books, id_: bytes) -> Auction:
     auction = books.auctions.get(id_)
     if auction is None:
-        raise Refused("unknown_auction")
+        raise OperationRefused("unknown_auction")
     return auction
 
 
 def check_bidder(books: Books, auction: Auction, signer: bytes) -> int:
     """Check that `signer` may bid, and return its reputation weight: as of the opening for a listed
-    bidder, else the present one. Raises Refused.
+    bidder, else the present one. Raises OperationRefused.
     """
     if signer == auction.opener:
-        raise Refused("own_auction")
+        raise OperationRefused("own_auction")
     if books.is_banned(signer):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     if auction.terms.bidders:
         if signer not in auction.weights:
-            raise Refused("not_listed")
+            raise OperationRefused("not_listed")
         return auction.weights[signer]
     return books.reputation.weight_ppm(signer)

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 from crdt.facts import COMMON
 from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionEnded
-from protocols.auction.clearing import Contest, NeedsSolution, Outcome, clear
-from protocols.auction.several_lots import Candidate
+from protocols.auction.clearing import AuctionOutcome, Contest, NeedsSolution, clear
+from protocols.auction.several_lots import ProposedSolution
 from protocols.ledger.amounts import Part, compute_moves
 from protocols.ledger.auction_model import Agreement, Auction, list_opened
 from protocols.ledger.auctions import variables
@@ -30,9 +30,9 @@ def end_sealed(books: Books, auction: Auction) -> None:
 def end_solution(books: Books, auction: Auction) -> None:
     """End the phase for submitting better winners, and settle with the best solution."""
     bids = list_opened(auction)
-    candidate = Candidate(auction.solution, auction.proof)
+    candidate = ProposedSolution(auction.solution, auction.proof)
     outcome = clear(_make_contest(books, auction, bids, candidate))
-    assert isinstance(outcome, Outcome)  # a solution was given, so `clear` asks for none
+    assert isinstance(outcome, AuctionOutcome)  # a solution was given, so `clear` asks for none
     settle_outcome(books, auction, bids, outcome)
 
 
@@ -56,7 +56,7 @@ def _make_contest(
     books: Books,
     auction: Auction,
     bids: tuple[AuctionBid, ...],
-    submitted: Candidate | None = None,
+    submitted: ProposedSolution | None = None,
 ) -> Contest:
     return Contest(
         auction.id,
@@ -79,7 +79,7 @@ def settle_outcome(
     books: Books,
     auction: Auction,
     bids: tuple[AuctionBid, ...],
-    outcome: Outcome,
+    outcome: AuctionOutcome,
     locked: Sequence[Part] = (),
 ) -> None:
     """Record the auction's result, return or burn the bidders' deposits, pay or escrow the prices,

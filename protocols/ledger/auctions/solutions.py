@@ -7,19 +7,19 @@ better ones out.
 """
 
 from crdt.facts.solutions import ChosenBundle, SolutionAwaited, SolutionSubmitted
-from protocols.auction.clearing import Outcome
-from protocols.auction.several_lots import Candidate, judge
+from protocols.auction.clearing import AuctionOutcome
+from protocols.auction.several_lots import ProposedSolution, judge
 from protocols.ledger.auction_model import Auction, list_opened
 from protocols.ledger.auctions.phases import enter_phase
 from protocols.ledger.books import Books
 from protocols.ledger.operations.solutions import SubmitSolution
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 SOLUTIONS_MAX = 64
 """Submissions that one auction takes."""
 
 
-def await_solution(books: Books, auction: Auction, found: Outcome) -> None:
+def await_solution(books: Books, auction: Auction, found: AuctionOutcome) -> None:
     """Begin the solution phase, with the members' own outcome as the best so far."""
     auction.solution = tuple(ChosenBundle(award.winner, award.lots) for award in found.awards)
     enter_phase(books, auction, "auction_solution", (), books.parameters.auction_solution_ms)
@@ -34,25 +34,26 @@ def await_solution(books: Books, auction: Auction, found: Outcome) -> None:
 
 
 def submit(books: Books, auction: Auction, signer: bytes, item: SubmitSolution) -> None:
-    """Accept a solution with better winners, or with a tighter proven bound. Raises Refused."""
+    """Accept a solution with better winners, or with a tighter proven bound. Raises
+    OperationRefused."""
     if auction.stage != "auction_solution":
-        raise Refused("no_solution_wanted")
+        raise OperationRefused("no_solution_wanted")
     if signer in auction.solvers:
-        raise Refused("already_submitted")
+        raise OperationRefused("already_submitted")
     if len(auction.solvers) >= SOLUTIONS_MAX:
-        raise Refused("too_many_solutions")
-    standing = Candidate(auction.solution, auction.proof)
+        raise OperationRefused("too_many_solutions")
+    standing = ProposedSolution(auction.solution, auction.proof)
     verdict = judge(
         auction.terms,
         list_opened(auction),
         (auction.seed, auction.id),
-        Candidate(item.winners, item.proof),
+        ProposedSolution(item.winners, item.proof),
         standing,
     )
     if verdict is None:
-        raise Refused("infeasible")
+        raise OperationRefused("infeasible")
     if not (verdict.better or verdict.nearer):
-        raise Refused("not_better")
+        raise OperationRefused("not_better")
     auction.solvers[signer] = None
     if verdict.better:
         auction.solution = item.winners

@@ -9,7 +9,7 @@ from protocols.auction.clearing import has_rule
 from protocols.genesis import Parameters
 from protocols.ledger.amounts import compute_share
 from protocols.ledger.named_rules import get_rules
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.semantics import FIRST
 
 DURATION_MS_MAX = 30 * 24 * 3_600_000
@@ -40,16 +40,16 @@ leave it at, and the kinds that use it."""
 def check_terms(
     rules: Parameters, opener: bytes, terms: AuctionTerms, semantics: int = FIRST
 ) -> None:
-    """Raise Refused, with the first reason, for terms that no auction can have."""
+    """Raise OperationRefused, with the first reason, for terms that no auction can have."""
     if not has_rule(terms.kind):
-        raise Refused("unknown_kind")
+        raise OperationRefused("unknown_kind")
     _check_lots(rules, terms)
     _check_bidders(rules, opener, terms, semantics)
     for name, (default, kinds) in _KIND_SPECIFIC_TERMS.items():
         if terms.kind not in kinds and getattr(terms, name) != default:
-            raise Refused("term_of_another_kind")
+            raise OperationRefused("term_of_another_kind")
     if terms.units > min(UNITS_MAX, rules.auction_bidders_max):
-        raise Refused("too_many_units")
+        raise OperationRefused("too_many_units")
     _check_prices(terms)
     _check_durations(rules, terms)
 
@@ -100,40 +100,40 @@ def compute_seller_deposit(rules: Parameters, terms: AuctionTerms) -> int:
 
 def _check_lots(parameters: Parameters, terms: AuctionTerms) -> None:
     if len(terms.lots) > parameters.auction_lots_max:
-        raise Refused("too_many_lots")
+        raise OperationRefused("too_many_lots")
     if len(terms.lots) > 1 and terms.kind not in LOTS_KINDS:
-        raise Refused("one_lot_only")
+        raise OperationRefused("one_lot_only")
     if len({lot.name for lot in terms.lots}) < len(terms.lots):
-        raise Refused("duplicate_lot")
+        raise OperationRefused("duplicate_lot")
 
 
 def _check_bidders(
     parameters: Parameters, opener: bytes, terms: AuctionTerms, rules_version: int
 ) -> None:
     if len(terms.bidders) > count_bidders_max(parameters, terms, rules_version):
-        raise Refused("too_many_bidders")
+        raise OperationRefused("too_many_bidders")
     if list(terms.bidders) != sorted(set(terms.bidders)):
-        raise Refused("bidders_not_ascending")
+        raise OperationRefused("bidders_not_ascending")
     if opener in terms.bidders:
-        raise Refused("own_auction")
+        raise OperationRefused("own_auction")
 
 
 def _check_prices(terms: AuctionTerms) -> None:
     limits = [lot.limit for lot in terms.lots]
     if terms.direction == "reverse":
         if terms.cap or not min(limits):
-            raise Refused("budget_and_no_cap")
+            raise OperationRefused("budget_and_no_cap")
     elif not terms.cap or max(limits) > terms.cap:
-        raise Refused("cap_below_reserve")
+        raise OperationRefused("cap_below_reserve")
     if terms.kind == "english" and not terms.increment:
-        raise Refused("no_increment")
+        raise OperationRefused("no_increment")
     if terms.kind != "dutch":
         return
     if not (terms.step and terms.step_ms and terms.start):
-        raise Refused("no_price_steps")
+        raise OperationRefused("no_price_steps")
     low, high = (limits[0], terms.cap) if terms.direction == "forward" else (1, limits[0])
     if not low <= terms.start <= high:
-        raise Refused("start_out_of_range")
+        raise OperationRefused("start_out_of_range")
 
 
 def _check_durations(parameters: Parameters, terms: AuctionTerms) -> None:
@@ -144,8 +144,8 @@ def _check_durations(parameters: Parameters, terms: AuctionTerms) -> None:
     if terms.delivery_ms or terms.accept_ms:
         phases += [terms.delivery_ms, terms.accept_ms]
     if min(phases) < shortest:
-        raise Refused("phase_too_short")
+        raise OperationRefused("phase_too_short")
     if terms.extend_ms > terms.extend_ms_max:
-        raise Refused("extension_too_long")
+        raise OperationRefused("extension_too_long")
     if sum(phases) + terms.extend_ms_max > DURATION_MS_MAX:
-        raise Refused("duration_too_long")
+        raise OperationRefused("duration_too_long")

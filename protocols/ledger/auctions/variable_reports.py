@@ -12,18 +12,18 @@ from protocols.ledger.auctions.variables import end_term, find_variable, settle_
 from protocols.ledger.books import Books
 from protocols.ledger.market_model import SealedReport, Variable
 from protocols.ledger.operations.variables import CommitReport, RevealReport
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 
 def commit_report(books: Books, signer: bytes, body: CommitReport) -> None:
-    """Take a member's sealed report. Raises Refused."""
+    """Take a member's sealed report. Raises OperationRefused."""
     variable = find_variable(books, body.variable, body.round)
     if variable.stage != "report":
-        raise Refused("too_early" if variable.stage in ("auction", "term") else "too_late")
+        raise OperationRefused("too_early" if variable.stage in ("auction", "term") else "too_late")
     if signer not in list_reporters(books, variable):
-        raise Refused("not_asked")
+        raise OperationRefused("not_asked")
     if any(report.member == signer for report in variable.reports):
-        raise Refused("already_reported")
+        raise OperationRefused("already_reported")
     reports = (*variable.reports, SealedReport(signer, body.commitment))
     variable = replace(variable, reports=tuple(sorted(reports, key=lambda report: report.member)))
     books.variables[variable.id] = variable
@@ -38,13 +38,13 @@ def commit_report(books: Books, signer: bytes, body: CommitReport) -> None:
 
 
 def reveal_report(books: Books, signer: bytes, body: RevealReport) -> None:
-    """Open a sealed report. Raises Refused."""
+    """Open a sealed report. Raises OperationRefused."""
     variable = find_variable(books, body.variable, body.round)
     if variable.stage != "report_reveal":
-        raise Refused("too_early" if variable.stage != "auction" else "too_late")
+        raise OperationRefused("too_early" if variable.stage != "auction" else "too_late")
     own_reports = [report for report in variable.reports if report.member == signer]
     if not own_reports or own_reports[0].objective_ppm is not None:
-        raise Refused("nothing_to_reveal")
+        raise OperationRefused("nothing_to_reveal")
     committee = books.committee
     seal = compute_report_commitment(
         committee.network,
@@ -56,7 +56,7 @@ def reveal_report(books: Books, signer: bytes, body: RevealReport) -> None:
         body.salt,
     )
     if seal != own_reports[0].commitment:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     revealed = replace(own_reports[0], objective_ppm=body.objective_ppm)
     reports = tuple(revealed if report.member == signer else report for report in variable.reports)
     variable = replace(variable, reports=reports)

@@ -35,22 +35,22 @@ from protocols.ledger.market_model import (
 )
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.variables import OpenVariable, SetVariable
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 PHASE_MS_MAX = 30 * 24 * 3_600_000
 """Longest term, and longest phase of an auction of a right."""
 
 
 def open_variable(books: Books, ordered: OrderedOperation, body: OpenVariable) -> None:
-    """Open a variable and the auction of its first term. Raises Refused."""
+    """Open a variable and the auction of its first term. Raises OperationRefused."""
     sponsor = ordered.signer
     terms = body.terms
     if books.is_banned(sponsor):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     if len(books.variables) >= books.parameters.variables_open_max:
-        raise Refused("too_many_variables")
+        raise OperationRefused("too_many_variables")
     if any(other.terms.name == terms.name for other in books.variables.values()):
-        raise Refused("name_taken")
+        raise OperationRefused("name_taken")
     check_terms(books.parameters, terms)
     books.require_free(sponsor, terms.pool)
     committee = books.committee
@@ -61,16 +61,16 @@ def open_variable(books: Books, ordered: OrderedOperation, body: OpenVariable) -
 
 
 def set_variable(books: Books, signer: bytes, body: SetVariable) -> None:
-    """Set the value for the rest of the term. Raises Refused."""
+    """Set the value for the rest of the term. Raises OperationRefused."""
     variable = find_variable(books, body.variable, body.round)
     if variable.stage != "term" or signer != variable.holder:
-        raise Refused("not_the_holder")
+        raise OperationRefused("not_the_holder")
     if books.is_banned(signer):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     if variable.changes >= variable.terms.changes_max:
-        raise Refused("too_many_changes")
+        raise OperationRefused("too_many_changes")
     if not is_in_domain(variable.terms, body.value):
-        raise Refused("value_out_of_bounds")
+        raise OperationRefused("value_out_of_bounds")
     _keep(books, replace(variable, value=body.value, changes=variable.changes + 1))
     books.emit(
         VariableSet(variable=variable.id, round=variable.round, holder=signer, value=body.value)
@@ -78,24 +78,24 @@ def set_variable(books: Books, signer: bytes, body: SetVariable) -> None:
 
 
 def check_terms(rules: Parameters, terms: VariableTerms) -> None:
-    """Raise Refused, with the first reason, for terms that no variable can have."""
+    """Raise OperationRefused, with the first reason, for terms that no variable can have."""
     if terms.choices:
         if len(set(terms.choices)) < len(terms.choices) or len(terms.choices) < 2:
-            raise Refused("choices_not_distinct")
+            raise OperationRefused("choices_not_distinct")
         if (terms.low, terms.high, terms.step) != (0, 0, 1):
-            raise Refused("choices_or_numbers")
+            raise OperationRefused("choices_or_numbers")
     elif terms.high <= terms.low or (terms.high - terms.low) % terms.step:
-        raise Refused("empty_domain")
+        raise OperationRefused("empty_domain")
     if not is_in_domain(terms, terms.initial):
-        raise Refused("value_out_of_bounds")
+        raise OperationRefused("value_out_of_bounds")
     if terms.cap < terms.reserve:
-        raise Refused("cap_below_reserve")
+        raise OperationRefused("cap_below_reserve")
     if min(terms.bid_ms, terms.reveal_ms) < rules.auction_phase_ms_min:
-        raise Refused("phase_too_short")
+        raise OperationRefused("phase_too_short")
     if terms.term_ms < rules.variable_phase_ms_min:
-        raise Refused("term_too_short")
+        raise OperationRefused("term_too_short")
     if max(terms.bid_ms, terms.reveal_ms, terms.term_ms) > PHASE_MS_MAX:
-        raise Refused("duration_too_long")
+        raise OperationRefused("duration_too_long")
 
 
 def is_in_domain(terms: VariableTerms, value: int) -> bool:
@@ -105,12 +105,12 @@ def is_in_domain(terms: VariableTerms, value: int) -> bool:
 
 
 def find_variable(books: Books, id_: bytes, round_: int) -> Variable:
-    """The variable in its round `round_`. Raises Refused."""
+    """The variable in its round `round_`. Raises OperationRefused."""
     variable = books.variables.get(id_)
     if variable is None:
-        raise Refused("unknown_variable")
+        raise OperationRefused("unknown_variable")
     if variable.round != round_:
-        raise Refused("wrong_round")
+        raise OperationRefused("wrong_round")
     return variable
 
 

@@ -27,7 +27,7 @@ from protocols.ledger.operations.tasks import Heartbeat
 from protocols.ledger.state import EconomyState
 from protocols.ledger.statefile import dump_task
 from protocols.ledger.task_model import Stage
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.step import Send
 
 SUBSCRIPTION_MS = 30_000
@@ -122,7 +122,11 @@ class Briefer:
                 self._awaiting_whole.discard(peer)
 
     def note_batch(
-        self, digest: bytes, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
+        self,
+        digest: bytes,
+        requests: Sequence[VerifiedOperation],
+        entry: Entry,
+        facts: Sequence[Fact],
     ) -> list[Send]:
         """The briefs to send for a batch. Call it before the next batch changes the state."""
         header = entry.header
@@ -162,7 +166,7 @@ class Briefer:
         self._position = position
 
     def _collect_changes(
-        self, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
+        self, requests: Sequence[VerifiedOperation], entry: Entry, facts: Sequence[Fact]
     ) -> dict[bytes, _AccountChanges]:
         books = self._state.books
         subscribers = self._subscribers

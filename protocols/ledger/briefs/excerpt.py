@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from crdt.facts import COMMON, Bucket, Score
 from protocols.ledger.books import Books
 from protocols.ledger.briefs.content import OWN_BUCKETS, TOTAL_BUCKETS, Brief, BriefedAccount
-from protocols.ledger.seller_model import Agent
+from protocols.ledger.seller_model import SellerAccount
 from protocols.ledger.statefile import load_task, restore_indexes
 from protocols.ledger.tabs.store import HeldTabs
 from protocols.ledger.task_model import Task
@@ -61,7 +61,7 @@ class Excerpt:
         for key, row in rows.items():
             if (offer := row.agent) is not None:
                 slots = dict(offer.slots)
-                agent = Agent(
+                agent = SellerAccount(
                     offer.capabilities, offer.paused, offer.banned, slots=slots, quotes=offer.quotes
                 )
                 agent.resources = offer.resources
@@ -70,7 +70,7 @@ class Excerpt:
         for task in sorted(self.tasks.values(), key=lambda task: task.number):
             books.tasks[task.id] = task
             if task.executor is not None:
-                books.agents.setdefault(task.executor, Agent())
+                books.agents.setdefault(task.executor, SellerAccount())
         restore_indexes(books, ())
 
 

@@ -28,7 +28,7 @@ from protocols.ledger.briefs.messages import (
     ToLight,
     WantBriefs,
 )
-from protocols.ledger.briefs.polls import ANSWER_MS_MAX, Poll
+from protocols.ledger.briefs.polls import ANSWER_MS_MAX, PeerQuery
 from protocols.ledger.proofs import light
 from protocols.ledger.semantics import SUPPORTED
 from protocols.messages import EPOCH_END_BYTES_MAX
@@ -102,10 +102,10 @@ class _Fetch:
     until: int
     entries: list[BriefedEntry] = field(default_factory=list)
     size: int = 0
-    poll: Poll | None = None
+    poll: PeerQuery | None = None
 
 
-class Follower:
+class BriefFollower:
     """Follows one committee for the account `me`, starting at log `position` with open `tasks`.
 
     The caller empties `sends`, `updates` and `ends` after each call. A call raises InvalidBytes if
@@ -126,7 +126,7 @@ class Follower:
         self._me = me
         self._tasks = set(tasks)
         self._peers: dict[bytes, _Peer] = {}
-        self._polls: dict[int, Poll] = {}
+        self._polls: dict[int, PeerQuery] = {}
         self._epoch_end_queries: set[int] = set()
         self._fetch: _Fetch | None = None
         self._query_number = self._renew_ms = 0
@@ -184,14 +184,14 @@ class Follower:
         after: int = 0,
         until: int = 0,
         peer: bytes | None = None,
-    ) -> Poll:
+    ) -> PeerQuery:
         """Send a query to the connected members, of whom f+1 must agree. With `peer`, ask only that
         peer; this is for answers that carry their own proof.
         """
         self._query_number += 1
         asked = [peer] if peer else self.list_members()
         needed = 1 if peer else self.committee.f + 1
-        poll = self._polls[self._query_number] = Poll(asked, needed, now_ms + ANSWER_MS_MAX)
+        poll = self._polls[self._query_number] = PeerQuery(asked, needed, now_ms + ANSWER_MS_MAX)
         if len(asked) < needed:
             poll.close()
             return poll

@@ -10,7 +10,7 @@ Items = tuple[bytes, ...]
 
 
 @dataclass(slots=True)
-class Poll:
+class PeerQuery:
     """One query to several peers. An item of an answer is accepted once `needed` of the `asked`
     peers have sent it.
 

@@ -17,10 +17,10 @@ from crdt.facts.cells import PREPAID_DIGITS, CellEnded, CellWritten, WriterNamed
 from crdt.facts.cells import RECORD_DEPOSIT as RECORD_DEPOSIT
 from protocols.ledger.amounts import compute_moves
 from protocols.ledger.books import Books
-from protocols.ledger.cells.store import Cell, Cells
+from protocols.ledger.cells.store import Cell, CellStore
 from protocols.ledger.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.ledger.operations.ordered import OrderedOperation
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 DEPOSITS_MAX = 16 * 1024 * 1024
 """The limit on all deposits for cells and writers in a committee. It keeps the state small, however
@@ -40,17 +40,17 @@ ENDED_MAX = 256
 
 
 def execute(books: Books, ordered: OrderedOperation) -> None:
-    """An operation about cells. Raises Refused."""
+    """An operation about cells. Raises OperationRefused."""
     match ordered.operation.body:
         case Prepay() as body:
             _prepay(books, ordered, body)
         case WriteCell() as body:
             is_own_deletion = body.value is None and body.owner == ordered.signer
             if body.name.startswith(PREPAID) and not is_own_deletion:
-                raise Refused("reserved_cell")
+                raise OperationRefused("reserved_cell")
             is_foreign = body.owner != ordered.signer and body.name.startswith((ACTORS, NAMES))
             if is_foreign and books.rules.reserved_cells:
-                raise Refused("reserved_cell")
+                raise OperationRefused("reserved_cell")
             _write(books, ordered, body)
         case NameWriter() as body:
             _set_write_access(books, ordered, body)
@@ -60,17 +60,17 @@ def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
     signer = ordered.signer
     cells = books.cells
     if signer != body.owner and (body.owner, signer) not in books.cells.writers:
-        raise Refused("not_a_writer")
+        raise OperationRefused("not_a_writer")
     former = cells.get(body.owner, body.name)
     if former is not None and former.is_over(books.time_ms):
         end_cell(books, former, None)
         former = None
     current_revision = former.revision if former else 0
     if body.expected not in (None, current_revision):
-        raise Refused("wrong_revision")
+        raise OperationRefused("wrong_revision")
     if body.value is None:
         if former is None:
-            raise Refused("unknown_cell")
+            raise OperationRefused("unknown_cell")
         end_cell(books, former, signer)
         return
     is_unchanged = former is not None and (former.holder, former.value) == (signer, body.value)
@@ -103,10 +103,10 @@ def _set_write_access(books: Books, ordered: OrderedOperation, body: NameWriter)
     signer = ordered.signer
     pair = (ordered.signer, body.writer)
     if body.writer == signer or (pair in books.cells.writers) == body.may_write:
-        raise Refused("nothing_to_change")
+        raise OperationRefused("nothing_to_change")
     if body.may_write:
         if not books.stake.has(body.writer):
-            raise Refused("unknown_account")
+            raise OperationRefused("unknown_account")
         _require_deposit(books, signer, RECORD_DEPOSIT)
         books.cells.writers.add(pair)
         moves = compute_moves((signer, "free", signer, "locked", RECORD_DEPOSIT))
@@ -121,7 +121,7 @@ def _set_write_access(books: Books, ordered: OrderedOperation, body: NameWriter)
 def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
     signer = ordered.signer
     if not books.stake.has(body.to):
-        raise Refused("unknown_account")
+        raise OperationRefused("unknown_account")
     previous_total = count_prepaid(books.cells, signer, body.to, body.purpose)
     books.require_free(signer, body.amount + (0 if previous_total else PREPAID_DEPOSIT))
     if not previous_total and books.rules.prepaid_series:
@@ -136,7 +136,7 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
     books.emit(Paid(account=signer, to=body.to, amount=body.amount, moves=moves))
 
 
-def count_prepaid(cells: Cells, payer: bytes, to: bytes, purpose: bytes) -> int:
+def count_prepaid(cells: CellStore, payer: bytes, to: bytes, purpose: bytes) -> int:
     """The value of the payer's prepayment cell: its series number times SERIES_UNIT, plus the sum
     paid in that series. 0 if there is no such cell."""
     cell = cells.get(payer, make_prepaid_cell_name(to, purpose))
@@ -169,7 +169,8 @@ def end_cell(books: Books, cell: Cell, account: bytes | None) -> None:
 
 
 def _compute_deposit_moves(books: Books, cell: Cell, former: Cell | None) -> tuple[Move, ...]:
-    """Lock the deposit for a cell, and free the one for its former value. Raises Refused."""
+    """Lock the deposit for a cell, and free the one for its former value. Raises
+    OperationRefused."""
     holder = cell.holder
     amount = cell.deposit
     if former is None:
@@ -190,10 +191,10 @@ def _compute_deposit_moves(books: Books, cell: Cell, former: Cell | None) -> tup
 
 
 def _require_deposit(books: Books, account: bytes, amount: int, freed: int = 0) -> None:
-    """Raise Refused unless the account has `amount` free credits, and all deposits stay within
-    DEPOSITS_MAX after `freed` credits of another account are released.
+    """Raise OperationRefused unless the account has `amount` free credits, and all deposits stay
+    within DEPOSITS_MAX after `freed` credits of another account are released.
     """
     locked = books.cells.deposits + RECORD_DEPOSIT * len(books.cells.writers)
     if locked - freed + amount > DEPOSITS_MAX:
-        raise Refused("too_many_cells")
+        raise OperationRefused("too_many_cells")
     books.require_free(account, max(0, amount))

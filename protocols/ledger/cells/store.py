@@ -24,7 +24,7 @@ class Cell(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
         return 0 < self.ends_ms <= time_ms
 
 
-class Cells:
+class CellStore:
     """All cells of a committee. Iteration is by owner, then by name."""
 
     def __init__(

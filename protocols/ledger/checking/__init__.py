@@ -7,16 +7,18 @@ that object who checks, what they run, and what that costs. `tasks/steps.py` has
 from msgspec import UNSET
 
 from crdt.facts.tasks import TaskTerms, Verification
-from protocols.ledger.checking.accepted import Accepted
+from protocols.ledger.checking.accepted import AcceptedChecking
 from protocols.ledger.checking.base import Checking as Checking
 from protocols.ledger.checking.exact import Exact
-from protocols.ledger.checking.judged import Judged
+from protocols.ledger.checking.judged import JudgedChecking
 from protocols.ledger.checking.spot import SpotByMembers, SpotByWorkers
 from protocols.ledger.checking.tolerance import AllWithinTolerance, SpotWithinTolerance
-from protocols.ledger.checking.votes import Votes
+from protocols.ledger.checking.votes import VotedChecking
 
 _SAMPLING = (SpotByMembers, SpotByWorkers, SpotWithinTolerance, AllWithinTolerance)
-WAYS = {way.name: way() for way in (Exact, Judged, Accepted, Votes, *_SAMPLING)}
+WAYS = {
+    way.name: way() for way in (Exact, JudgedChecking, AcceptedChecking, VotedChecking, *_SAMPLING)
+}
 """All ways by name. The `verification` of an offer or a ledger row is one of these names."""
 
 

@@ -4,7 +4,7 @@ from crdt.facts.tasks import TaskTerms
 from protocols.ledger.checking.base import Checking
 
 
-class Accepted(Checking):
+class AcceptedChecking(Checking):
     name = "accepted"
     is_unchecked = takes_packs = returns_files = may_pay_part = True
 

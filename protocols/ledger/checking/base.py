@@ -12,7 +12,7 @@ from crdt.facts.tasks import PPM, SpotChecks, TaskTerms
 from protocols.genesis import Parameters
 from protocols.ledger import sampling
 from protocols.ledger.operations.samples import SampleOpening
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 if TYPE_CHECKING:
     from protocols.ledger.books import Books
@@ -66,7 +66,7 @@ class Checking:
         none."""
 
     def check_terms(self, terms: TaskTerms) -> None:
-        """Raises Refused for terms that contradict this way."""
+        """Raises OperationRefused for terms that contradict this way."""
 
     def get_sampled(self, terms: TaskTerms) -> Literal["tasks", "items"] | None:
         """The unit that may go unchecked, if any: whole tasks or single items. The seller's bond
@@ -137,9 +137,10 @@ class Checking:
     def read_check(
         self, task: Task, signer: bytes, item: SampleOpening, sample: list[int]
     ) -> sampling.Check | None:
-        """The verdict in a revealed sample; None if the digests alone decide. Raises Refused."""
+        """The verdict in a revealed sample; None if the digests alone decide. Raises
+        OperationRefused."""
         if item.comparison is not UNSET:
-            raise Refused("item_not_proven")
+            raise OperationRefused("item_not_proven")
         return None
 
     def explain_wait(self, task: Task) -> str:

@@ -5,7 +5,7 @@ from protocols.genesis import Parameters
 from protocols.ledger.checking.base import Checking
 
 
-class Judged(Checking):
+class JudgedChecking(Checking):
     name = "judged"
     sealing = "judge"
     opening = "reveal_score"

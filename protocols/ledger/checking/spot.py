@@ -9,7 +9,7 @@ from protocols.genesis import Parameters
 from protocols.ledger import sampling
 from protocols.ledger.checking.base import Checking
 from protocols.ledger.checking.exact import Exact
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 if TYPE_CHECKING:
     from protocols.ledger.books import Books
@@ -25,7 +25,7 @@ class SpotByMembers(Exact):
     def check_terms(self, terms: TaskTerms) -> None:
         is_plain = terms.verification == "exact" and terms.audit_ppm == PPM
         if not is_plain or terms.or_judged or terms.sealed:
-            raise Refused("terms_not_for_spot_checks")
+            raise OperationRefused("terms_not_for_spot_checks")
 
     def get_sampled(self, terms: TaskTerms) -> Literal["items"]:
         return "items"

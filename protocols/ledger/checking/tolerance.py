@@ -16,7 +16,7 @@ from protocols.ledger import sampling
 from protocols.ledger.checking.base import Checking
 from protocols.ledger.checking.spot import SpotByWorkers
 from protocols.ledger.operations.samples import SampleOpening
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.sampling import Check, CheckState
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ class SpotWithinTolerance(SpotByWorkers):
     def check_terms(self, terms: TaskTerms) -> None:
         is_run_again = terms.verification in ("exact", "judged") and terms.audit_ppm == PPM
         if terms.tolerance is UNSET or not is_run_again or terms.or_judged:
-            raise Refused("terms_not_for_tolerance")
+            raise OperationRefused("terms_not_for_tolerance")
 
     def count_readers(self, members: int, terms: TaskTerms) -> int:
         return sampling.WORKERS_MAX
@@ -74,10 +74,10 @@ class SpotWithinTolerance(SpotByWorkers):
             state = "differs"
             is_proven = compared and digests_differ and compared.item in differing
             if not is_proven or not differing.issubset(ran):
-                raise Refused("item_not_proven")
+                raise OperationRefused("item_not_proven")
         # A leaf's first byte is its status. Only two outputs can be close to each other.
         if compared and state == "close" and {compared.found[0], compared.claimed[0]} != {OUTPUT}:
-            raise Refused("item_not_proven")
+            raise OperationRefused("item_not_proven")
         group = compared.found if compared else b""
         if comparison.near is not UNSET:
             dissents = [
@@ -87,7 +87,7 @@ class SpotWithinTolerance(SpotByWorkers):
                 dissent for dissent in dissents if compared and dissent.item == compared.item
             ]
             if state != "differs" or not dissents:
-                raise Refused("item_not_proven")
+                raise OperationRefused("item_not_proven")
             group = dissents[0].group
         item_sets = encode_item_set(ran), encode_item_set(differing)
         proven = (compared.item, compared.found) if compared else (0, b"")

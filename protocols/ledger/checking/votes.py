@@ -3,7 +3,7 @@
 from protocols.ledger.checking.base import Checking
 
 
-class Votes(Checking):
+class VotedChecking(Checking):
     name = "votes"
     sealing = "answer"
     opening = "open_answer"

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from crdt.facts import TaskTerms, Verification
 from protocols.ledger import eligibility
 from protocols.ledger.availability import count_awards_max
-from protocols.ledger.growth.consent import Consent, compute_reserve, has_joined, sum_credits
+from protocols.ledger.growth.consent import GrowthConsent, compute_reserve, has_joined, sum_credits
 from protocols.ledger.growth.load import count_waiting
 from protocols.ledger.state import EconomyState
 
@@ -58,7 +58,7 @@ def has_verifiers(state: EconomyState, buyer: bytes, capability: bytes, items: i
 
 
 def choose_queue(
-    consent: Consent, main: Queue, grown_queues: Sequence[Queue], count: int
+    consent: GrowthConsent, main: Queue, grown_queues: Sequence[Queue], count: int
 ) -> tuple[Queue, int]:
     """The committee for the first of `count` tasks, and how many of the tasks it gets.
 
@@ -77,7 +77,7 @@ def choose_queue(
     return best, min(count, max(best.slots - best.tasks, best.slots // 2, 1))
 
 
-def count_spendable(consent: Consent, grown: EconomyState) -> int:
+def count_spendable(consent: GrowthConsent, grown: EconomyState) -> int:
     """The credits that a buyer can spend in a grown committee: its free credits there, less one
     operation's fee and, if it also sells there, the credits that it keeps for selling.
     """
@@ -87,13 +87,13 @@ def count_spendable(consent: Consent, grown: EconomyState) -> int:
     return max(0, grown.stake.get(consent.me, "free") - reserve - grown.parameters.operation_fee)
 
 
-def needs_top_up(consent: Consent, grown: EconomyState, queue: Queue, cost_max: int) -> bool:
+def needs_top_up(consent: GrowthConsent, grown: EconomyState, queue: Queue, cost_max: int) -> bool:
     """Whether a buyer of tasks that cost up to `cost_max` each should send a further sum."""
     return count_spendable(consent, grown) < _count_lump_sum_tasks(queue) * cost_max // LOW_PARTS
 
 
 def compute_lump_sum(
-    consent: Consent,
+    consent: GrowthConsent,
     main: EconomyState,
     grown: EconomyState,
     queue: Queue,
@@ -122,7 +122,7 @@ def compute_lump_sum(
     return amount if amount >= amount_min else 0
 
 
-def compute_withdrawal(consent: Consent, grown: EconomyState) -> int:
+def compute_withdrawal(consent: GrowthConsent, grown: EconomyState) -> int:
     """The credits that an idle buyer takes back from a grown committee; 0 if not worth the fee."""
     amount = count_spendable(consent, grown)
     return amount if amount >= compute_reserve(grown.parameters) else 0

@@ -22,7 +22,7 @@ _NAME = re.compile(r"grown-[0-9]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Consent:
+class GrowthConsent:
     """An owner's settings. `peers` are the peers that the owner named as trusted, and `me`.
 
     At most `credits_max` credits are in grown committees at a time. A member or worker that joins
@@ -48,7 +48,7 @@ def compute_reserve(parameters: Parameters) -> int:
     return max(1, RESERVED_FEES * parameters.operation_fee)
 
 
-def can_spare(consent: Consent, main: EconomyState, allowance: int, amount: int) -> bool:
+def can_spare(consent: GrowthConsent, main: EconomyState, allowance: int, amount: int) -> bool:
     """Whether `amount` credits may leave the founding committee now. They must fit into `allowance`
     (see `compute_allowance`), and leave enough for fees.
     """
@@ -61,7 +61,7 @@ def is_grown(name: str) -> bool:
     return _NAME.fullmatch(name) is not None
 
 
-def list_grown(consent: Consent, main: EconomyState) -> list[Formed]:
+def list_grown(consent: GrowthConsent, main: EconomyState) -> list[Formed]:
     """The grown committees that named peers founded, the oldest first."""
     return [
         formed
@@ -70,7 +70,7 @@ def list_grown(consent: Consent, main: EconomyState) -> list[Formed]:
     ][:GROWN_MAX]
 
 
-def is_trusted(consent: Consent, committee: Committee) -> bool:
+def is_trusted(consent: GrowthConsent, committee: Committee) -> bool:
     """Whether at most f members, the faults that the committee tolerates, are not named peers."""
     return sum(key not in consent.peers for key in committee.members) <= committee.f
 
@@ -86,7 +86,7 @@ def sum_credits(me: bytes, state: EconomyState) -> int:
 
 
 def compute_allowance(
-    consent: Consent, main: EconomyState, grown: Iterable[EconomyState], in_transit: int
+    consent: GrowthConsent, main: EconomyState, grown: Iterable[EconomyState], in_transit: int
 ) -> int:
     """The credits that the owner's limit still allows to go to grown committees. `in_transit`
     credits have been sent there and have not arrived yet.

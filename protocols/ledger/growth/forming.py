@@ -15,14 +15,14 @@ from itertools import count
 from protocols.ledger.committee_model import Proposal
 from protocols.ledger.growth.consent import (
     GROWN_MAX,
-    Consent,
+    GrowthConsent,
     can_export,
     can_spare,
     compute_reserve,
     is_grown,
     list_grown,
 )
-from protocols.ledger.growth.load import Report, count_waiting
+from protocols.ledger.growth.load import CommitteeLoad, count_waiting
 from protocols.ledger.members.committees import FORMED_MEMBERS_MIN
 from protocols.ledger.operations.operation import ConsentCommittee, FormCommittee
 from protocols.ledger.state import EconomyState
@@ -36,14 +36,14 @@ DOUBLINGS_MAX = 10
 
 
 @dataclass(slots=True)
-class Founder:
+class CommitteeFounder:
     """Plans the operations by which a node proposes or joins a new committee.
 
     `pressure_ms` grows while every committee's queue is long, and shrinks at the same rate
     otherwise. The node proposes a committee once it reaches the waiting time.
     """
 
-    consent: Consent
+    consent: GrowthConsent
     pressure_ms: int = 0
     _failures: int = 0
     _grown_count: int = 0
@@ -52,7 +52,11 @@ class Founder:
     """For each peer, the number of proposals that expired without its consent."""
 
     def plan(
-        self, main: EconomyState, reports: Mapping[bytes, Report], allowance: int, elapsed_ms: int
+        self,
+        main: EconomyState,
+        reports: Mapping[bytes, CommitteeLoad],
+        allowance: int,
+        elapsed_ms: int,
     ) -> FormCommittee | ConsentCommittee | None:
         """The operation to submit now, if any, `elapsed_ms` after the last call. `reports` are the
         load reports of the grown committees, by id.

@@ -10,14 +10,14 @@ from dataclasses import dataclass
 
 import msgspec
 
-from crdt.directory import Place
+from crdt.directory import DataAddress
 from identity import schema
 from identity.schema import U63, CommitteeId
 from protocols.ledger.eligibility import list_eligible
-from protocols.ledger.growth.consent import Consent
+from protocols.ledger.growth.consent import GrowthConsent
 from protocols.ledger.state import EconomyState
 
-REPORT_LOCATION = Place("econode", "load")
+REPORT_LOCATION = DataAddress("econode", "load")
 """The namespace and the key of a member's report in its application data."""
 REPORT_BYTES_MAX = 256
 _WAITING_STAGES = frozenset(
@@ -25,7 +25,7 @@ _WAITING_STAGES = frozenset(
 )
 
 
-class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class CommitteeLoad(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A committee's number of workers, and whether its queue has stayed long."""
 
     committee: CommitteeId
@@ -33,23 +33,23 @@ class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     is_long: bool
 
 
-def encode_load_report(report: Report) -> bytes:
+def encode_load_report(report: CommitteeLoad) -> bytes:
     return schema.encode(report)
 
 
-def decode_load_report(data: bytes) -> Report:
+def decode_load_report(data: bytes) -> CommitteeLoad:
     """Raises InvalidBytes."""
-    return schema.decode(data, Report, size_max=REPORT_BYTES_MAX)
+    return schema.decode(data, CommitteeLoad, size_max=REPORT_BYTES_MAX)
 
 
-def merge_reports(committee: bytes, reports: Iterable[Report]) -> Report | None:
+def merge_reports(committee: bytes, reports: Iterable[CommitteeLoad]) -> CommitteeLoad | None:
     """The median of the members' reports about a committee; None without any."""
     matching = [report for report in reports if report.committee == committee]
     if not matching:
         return None
     workers = sorted(report.workers for report in matching)[len(matching) // 2]
     half_report_long = 2 * sum(report.is_long for report in matching) >= len(matching)
-    return Report(committee, workers, half_report_long)
+    return CommitteeLoad(committee, workers, half_report_long)
 
 
 def count_waiting(state: EconomyState) -> int:
@@ -75,12 +75,12 @@ def count_workers(state: EconomyState, excluded: Container[bytes] = ()) -> int:
 class Gauge:
     """Watches one committee's queue for its load report, and smooths out short dips and peaks."""
 
-    consent: Consent
+    consent: GrowthConsent
     _pressure_ms: int = 0
     """Grows while the queue is long, and shrinks at the same rate otherwise."""
     _is_long: bool = False
 
-    def read(self, state: EconomyState, elapsed_ms: int) -> Report:
+    def read(self, state: EconomyState, elapsed_ms: int) -> CommitteeLoad:
         """Sample the queue, `elapsed_ms` after the last sample, and return the new report."""
         pressure_ms_max = self.consent.queue_ms
         is_long = count_waiting(state) >= self.consent.queue_tasks
@@ -89,4 +89,4 @@ class Gauge:
         stays_long = self._is_long and pressure_ms > 0
         becomes_long = 2 * pressure_ms >= pressure_ms_max
         self._is_long = becomes_long or stays_long
-        return Report(state.committee.id, count_workers(state), self._is_long)
+        return CommitteeLoad(state.committee.id, count_workers(state), self._is_long)

@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from protocols.ledger.committee_model import Formed
-from protocols.ledger.growth.consent import Consent, can_spare, has_joined, list_grown
-from protocols.ledger.growth.load import Report, count_workers
+from protocols.ledger.growth.consent import GrowthConsent, can_spare, has_joined, list_grown
+from protocols.ledger.growth.load import CommitteeLoad, count_workers
 from protocols.ledger.operations.operation import Bond, Export
 from protocols.ledger.state import EconomyState
 
@@ -30,7 +30,7 @@ ROUND_TRIP_OFFSET_MS = 20
 class CommitteeChooser:
     """Chooses the grown committees of one worker."""
 
-    consent: Consent
+    consent: GrowthConsent
     _waited_ms: dict[bytes, int] = field(default_factory=dict)
     """By committee, for how long it has had room."""
     _joinable: dict[bytes, tuple[int, int]] = field(default_factory=dict)
@@ -41,7 +41,7 @@ class CommitteeChooser:
     def update_joinable(
         self,
         main: EconomyState,
-        reports: Mapping[bytes, Report],
+        reports: Mapping[bytes, CommitteeLoad],
         joined: Collection[bytes],
         allowance: int,
         elapsed_ms: int,
@@ -94,7 +94,11 @@ class CommitteeChooser:
 
 
 def plan_move(
-    consent: Consent, main: EconomyState, target: EconomyState, allowance: int, in_transit: int
+    consent: GrowthConsent,
+    main: EconomyState,
+    target: EconomyState,
+    allowance: int,
+    in_transit: int,
 ) -> Export | Bond | None:
     """The next operation towards having a bond (locked credits) in the committee `target`.
 

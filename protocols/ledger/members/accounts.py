@@ -27,8 +27,8 @@ from protocols.ledger.members.fees import begin_operation, find_purse
 from protocols.ledger.operations.operation import Offer, Operation, Transfer
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.payments import PayAll, Payment, Transfers
-from protocols.ledger.refused import Refused
-from protocols.ledger.seller_model import Agent
+from protocols.ledger.refused import OperationRefused
+from protocols.ledger.seller_model import SellerAccount
 from protocols.ledger.task_rules import strikes
 
 ACCOUNTS_MAX = 1_000_000
@@ -96,13 +96,14 @@ def take_nonce(books: Books, signer: bytes, operation: Operation) -> bool:
 
 
 def check_new_account(key: bytes) -> None:
-    """Raises Refused for a key that nobody can ever sign with: the credits would be lost."""
+    """Raises OperationRefused for a key that nobody can ever sign with: the credits would be
+    lost."""
     try:
         keys.check_public_key(key)
     except InvalidKey:
-        raise Refused("unknown_account") from None
+        raise OperationRefused("unknown_account") from None
     if is_transit_account(key):
-        raise Refused("unknown_account")
+        raise OperationRefused("unknown_account")
 
 
 def transfer(books: Books, ordered: OrderedOperation, body: Transfer | Payment) -> None:
@@ -110,7 +111,7 @@ def transfer(books: Books, ordered: OrderedOperation, body: Transfer | Payment) 
     if not books.stake.has(body.to):
         check_new_account(body.to)
         if books.rules.bounded_accounts and books.stake.count_accounts() >= ACCOUNTS_MAX:
-            raise Refused("too_many_accounts")
+            raise OperationRefused("too_many_accounts")
     books.require_free(signer, body.amount)
     moves = (Move(signer, "free", body.to, "free", body.amount),)
     books.emit(Paid(account=signer, to=body.to, amount=body.amount, moves=moves))
@@ -126,20 +127,20 @@ def transfer_each(
         begin_operation(books, ordered)
         try:
             if books.parameters.operation_fee and not books.has_unpaid_fee():
-                raise Refused("insufficient_credits")
+                raise OperationRefused("insufficient_credits")
             transfer(books, ordered, payment)
-        except Refused as refused:
+        except OperationRefused as refused:
             return [(index, refused.reason)]
     return []
 
 
 def pay_all(books: Books, signer: bytes, body: PayAll) -> None:
-    """Pay several accounts, or refuse it all. Raises Refused."""
+    """Pay several accounts, or refuse it all. Raises OperationRefused."""
     new_accounts = {payment.to for payment in body.payments if not books.stake.has(payment.to)}
     for key in new_accounts:
         check_new_account(key)
     if new_accounts and books.stake.count_accounts() + len(new_accounts) > ACCOUNTS_MAX:
-        raise Refused("too_many_accounts")
+        raise OperationRefused("too_many_accounts")
     books.require_free(signer, sum(payment.amount for payment in body.payments))
     moves = tuple(
         Move(signer, "free", payment.to, "free", payment.amount) for payment in body.payments
@@ -153,18 +154,18 @@ def offer(books: Books, ordered: OrderedOperation, body: Offer) -> None:
     signer = ordered.signer
     former = books.agents.get(signer)
     if former is not None and former.banned:
-        raise Refused("banned")
+        raise OperationRefused("banned")
     if books.get_standing_bond(signer) < books.parameters.bond_min:
-        raise Refused("bond_too_small")
+        raise OperationRefused("bond_too_small")
     if len({capability.id for capability in body.capabilities}) < len(body.capabilities):
-        raise Refused("duplicate_capability")
+        raise OperationRefused("duplicate_capability")
     offered_ids = {capability.id for capability in body.capabilities}
     quotes_by_id = {quote.capability: quote for quote in body.quotes or ()}
     if len(quotes_by_id) < len(body.quotes or ()):
-        raise Refused("duplicate_capability")
+        raise OperationRefused("duplicate_capability")
     strikes.renew(books, signer, [id_ for id_ in body.again or () if id_ in offered_ids])
     capabilities = strikes.drop_struck(books, signer, body.capabilities)
-    former = former or Agent()
+    former = former or SellerAccount()
     slots = {id_: count for id_, count in former.slots.items() if id_ in offered_ids}
     quotes = tuple(
         quotes_by_id[capability.id] for capability in capabilities if capability.id in quotes_by_id

@@ -15,7 +15,7 @@ from crdt.moves import is_transit_account
 from protocols.ledger.amendment_model import Allowance
 from protocols.ledger.amounts import compute_moves, compute_share
 from protocols.ledger.books import Books
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 ALLOWANCE_DEPOSIT = 256
 ALLOWANCES_MAX, TREASURY_ALLOWANCES_MAX = 4_096, 256
@@ -23,10 +23,10 @@ ALLOWANCES_MAX, TREASURY_ALLOWANCES_MAX = 4_096, 256
 
 
 def set_own(books: Books, signer: bytes, terms: AllowanceTerms) -> None:
-    """Begin, change or end an allowance that the signer pays. Raises Refused."""
+    """Begin, change or end an allowance that the signer pays. Raises OperationRefused."""
     check(books, signer, [terms])
     if not would_change(books, signer, terms):
-        raise Refused("already_in_force")
+        raise OperationRefused("already_in_force")
     locked = 0 if (signer, terms.to) in books.allowances else ALLOWANCE_DEPOSIT
     books.require_free(signer, locked)
     put(books, signer, terms)
@@ -38,10 +38,10 @@ def set_own(books: Books, signer: bytes, terms: AllowanceTerms) -> None:
 
 
 def check(books: Books, payer: bytes, requested: Sequence[AllowanceTerms]) -> None:
-    """Raise Refused if a receiver is invalid, or there would be too many allowances."""
+    """Raise OperationRefused if a receiver is invalid, or there would be too many allowances."""
     for to in (terms.to for terms in requested):
         if to in (payer, COMMON) or is_transit_account(to) or not books.stake.has(to):
-            raise Refused("unknown_account")
+            raise OperationRefused("unknown_account")
     added = sum(
         terms.amount > 0 and (payer, terms.to) not in books.allowances for terms in requested
     )
@@ -51,7 +51,7 @@ def check(books: Books, payer: bytes, requested: Sequence[AllowanceTerms]) -> No
         existing = treasury_count if is_treasury else len(books.allowances) - treasury_count
         limit = TREASURY_ALLOWANCES_MAX if is_treasury else ALLOWANCES_MAX
         if existing + added > limit:
-            raise Refused("too_many_allowances")
+            raise OperationRefused("too_many_allowances")
 
 
 def would_change(books: Books, payer: bytes, terms: AllowanceTerms) -> bool:

@@ -22,7 +22,7 @@ from protocols.ledger.books import Books
 from protocols.ledger.members import allowances
 from protocols.ledger.members.upgrades import require_member
 from protocols.ledger.operations.amendments import ConsentAmendment
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 CONSENT_MS = 7 * 86_400_000
 CONSENTS_MAX = 8
@@ -30,21 +30,21 @@ CONSENTS_MAX = 8
 
 
 def check_consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
-    """Raise Refused unless the signer may give, or withdraw, this consent."""
+    """Raise OperationRefused unless the signer may give, or withdraw, this consent."""
     require_member(books, signer)
     own = [
         pending.amendment for pending in list_pending_consents(books) if pending.member == signer
     ]
     if (body.amendment in own) == body.consents:
-        raise Refused("consent_unchanged")
+        raise OperationRefused("consent_unchanged")
     if body.consents and len(own) >= CONSENTS_MAX:
-        raise Refused("too_many_consents")
+        raise OperationRefused("too_many_consents")
     if body.consents:
         _check_amendment(books, body.amendment)
 
 
 def consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
-    """Record a consent; `enact` acts on it at the batch's end. Raises Refused."""
+    """Record a consent; `enact` acts on it at the batch's end. Raises OperationRefused."""
     check_consent(books, signer, body)
     id_ = compute_amendment_id(body.amendment)
     amendment = body.amendment
@@ -79,16 +79,16 @@ def _check_amendment(books: Books, amendment: Amendment) -> None:
     names = [change.name for change in amendment.values]
     accounts = [terms.to for terms in amendment.allowances]
     if names != sorted(set(names)) or accounts != sorted(set(accounts)):
-        raise Refused("amendment_unordered")
+        raise OperationRefused("amendment_unordered")
     for change in amendment.values:
         if change.name not in list_amendable(books):
-            raise Refused("fixed_parameter")
+            raise OperationRefused("fixed_parameter")
         minimum, maximum = get_bounds(books.founding_parameters, change.name)
         if not minimum <= change.value <= maximum:
-            raise Refused("beyond_bounds")
+            raise OperationRefused("beyond_bounds")
     allowances.check(books, COMMON, amendment.allowances)
     if is_in_force(books, amendment):
-        raise Refused("already_in_force")
+        raise OperationRefused("already_in_force")
 
 
 def is_in_force(books: Books, amendment: Amendment) -> bool:
@@ -114,7 +114,9 @@ def enact(books: Books) -> bool:
         books.amending = [pending for pending in books.amending if pending.id != id_]
         try:
             _check_amendment(books, amendment)
-        except Refused:  # an earlier amendment in this batch did the same, or used up a limit
+        except (
+            OperationRefused
+        ):  # an earlier amendment in this batch did the same, or used up a limit
             continue
         _set_values(books, amendment.values)
         for terms in amendment.allowances:

@@ -12,23 +12,23 @@ from protocols.ledger.amounts import compute_moves
 from protocols.ledger.books import Books
 from protocols.ledger.operations.operation import Bond, Unbond
 from protocols.ledger.operations.ordered import OrderedOperation
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_rules.spot_bonds import sum_at_risk
 from protocols.ledger.unbondings import Unbonding
 
 
 def bond(books: Books, ordered: OrderedOperation, body: Bond) -> None:
-    """Bond free credits. Raises Refused."""
+    """Bond free credits. Raises OperationRefused."""
     signer = ordered.signer
     if books.is_banned(signer):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     books.require_free(signer, body.amount)
     moves = compute_moves((signer, "free", signer, "bonded", body.amount))
     books.emit(Bonded(account=signer, amount=body.amount, moves=moves))
 
 
 def unbond(books: Books, ordered: OrderedOperation, body: Unbond) -> None:
-    """Begin to take back a part of the signer's bond. Raises Refused."""
+    """Begin to take back a part of the signer's bond. Raises OperationRefused."""
     signer = ordered.signer
     amount = body.amount
     standing = books.get_standing_bond(signer)
@@ -38,11 +38,11 @@ def unbond(books: Books, ordered: OrderedOperation, body: Unbond) -> None:
         amount = min(amount, standing)
     remaining = standing - amount
     if remaining < 0:
-        raise Refused("insufficient_bond")
+        raise OperationRefused("insufficient_bond")
     if remaining < _compute_bond_needed(books, signer):
-        raise Refused("bond_needed")
+        raise OperationRefused("bond_needed")
     if books.unbondings.is_full(signer):
-        raise Refused("too_many_unbondings")
+        raise OperationRefused("too_many_unbondings")
     due_ms = min(books.time_ms + books.parameters.unbonding_ms, U63_MAX)
     nonce = ordered.operation.nonce
     books.unbondings.add(Unbonding(due_ms, signer, nonce, amount))

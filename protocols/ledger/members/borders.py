@@ -47,7 +47,7 @@ from protocols.ledger.operations.operation import (
 )
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.proofs import light
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.pbft.committee import Committee, make_epochs
 
 EPOCHS_MAX = 4
@@ -73,14 +73,14 @@ def compute_link(
 
 
 def export(books: Books, ordered: OrderedOperation, body: Export) -> None:
-    """Send credits to another committee. Raises Refused."""
+    """Send credits to another committee. Raises OperationRefused."""
     signer = ordered.signer
     committee = books.committee
     border = find_border(books, body.committee)
     if committee.n < FORMED_MEMBERS_MIN:
-        raise Refused("too_few_members")
+        raise OperationRefused("too_few_members")
     if books.rules.reopened_borders and is_stale(books, border):
-        raise Refused("stale_border")
+        raise OperationRefused("stale_border")
     if not books.stake.has(body.to):
         check_new_account(body.to)
     books.require_free(signer, body.amount)
@@ -105,13 +105,13 @@ def export(books: Books, ordered: OrderedOperation, body: Export) -> None:
 
 def import_transfers(books: Books, ordered: OrderedOperation, body: Import) -> None:
     """Credit transfers from another committee, or renew what is known of its members. Raises
-    Refused."""
+    OperationRefused."""
     bundle = _decode_proof(body.proof)
     border = find_border(books, bundle.committee)
     for number, crossing in enumerate(body.crossings, border.imported + 1):
         if crossing.number != number:
             is_old = crossing.number <= border.imported
-            raise Refused("already_imported" if is_old else "not_next")
+            raise OperationRefused("already_imported" if is_old else "not_next")
         if not books.stake.has(crossing.to):
             check_new_account(crossing.to)
     proven = _verify(books, border, bundle)
@@ -133,29 +133,29 @@ def import_transfers(books: Books, ordered: OrderedOperation, body: Import) -> N
 
 def accuse(books: Books, ordered: OrderedOperation, body: AccuseCommittee) -> None:
     """Freeze the border to a committee that certified two heads at one position. Raises
-    Refused."""
+    OperationRefused."""
     _freeze(books, ordered, check_accusation(books, body), "two_heads")
 
 
 def check_accusation(books: Books, body: AccuseCommittee) -> Border:
-    """The border that the accusation freezes. Raises Refused."""
+    """The border that the accusation freezes. Raises OperationRefused."""
     border = find_border(books, body.committee)
     voters = _list_voters(books, border)
     fork = ForkProof.make(border.committee, 0, body.first, body.second)
     try:
         check_fork(fork.encode(), Prover(books.committee.network, {border.committee: voters}))
     except InvalidBytes:
-        raise Refused("no_evidence") from None
+        raise OperationRefused("no_evidence") from None
     return border
 
 
 def find_border(books: Books, committee: bytes) -> Border:
-    """The border to `committee`. Raises Refused if there is none, or if it is frozen."""
+    """The border to `committee`. Raises OperationRefused if there is none, or if it is frozen."""
     border = books.borders.get(committee)
     if border is None:
-        raise Refused("unknown_committee")
+        raise OperationRefused("unknown_committee")
     if border.frozen:
-        raise Refused("frozen")
+        raise OperationRefused("frozen")
     return border
 
 
@@ -168,14 +168,14 @@ def _decode_proof(proof: bytes) -> light.Bundle:
     try:
         bundle = light.decode_bundle(proof)
     except InvalidBytes:
-        raise Refused("invalid_proof") from None
+        raise OperationRefused("invalid_proof") from None
     if len(bundle.epochs) > IMPORT_EPOCHS_MAX or len(bundle.entry.facts) > 1:
-        raise Refused("proof_too_long")
+        raise OperationRefused("proof_too_long")
     return bundle
 
 
-def _verify(books: Books, border: Border, bundle: light.Bundle) -> light.Proven:
-    """Verify `bundle` against the other committee's known members. Raises Refused."""
+def _verify(books: Books, border: Border, bundle: light.Bundle) -> light.ProvenFacts:
+    """Verify `bundle` against the other committee's known members. Raises OperationRefused."""
     latest = border.epochs[-1]
     anchor = light.Anchor(
         network=books.committee.network,
@@ -189,29 +189,30 @@ def _verify(books: Books, border: Border, bundle: light.Bundle) -> light.Proven:
     try:
         proven = light.verify_bundle(bundle, anchor, books.time_ms)
     except light.StaleAnchor:
-        raise Refused("stale_border") from None
+        raise OperationRefused("stale_border") from None
     except InvalidBytes:
-        raise Refused("invalid_proof") from None
+        raise OperationRefused("invalid_proof") from None
     if proven.n < FORMED_MEMBERS_MIN:
-        raise Refused("too_few_members")
+        raise OperationRefused("too_few_members")
     if any(epoch.semantics > books.semantics for epoch, _ in proven.followed):
         # This committee can interpret those facts only once it has switched to that version too.
-        raise Refused("newer_semantics")
+        raise OperationRefused("newer_semantics")
     return proven
 
 
 def _check_transfers(
-    books: Books, border: Border, crossings: tuple[Crossing, ...], proven: light.Proven
+    books: Books, border: Border, crossings: tuple[Crossing, ...], proven: light.ProvenFacts
 ) -> bytes:
-    """Check that the proof covers `crossings`, and return the link of the last one. Raises Refused,
-    or _Contradiction if the proof contradicts a transfer that was imported before."""
+    """Check that the proof covers `crossings`, and return the link of the last one. Raises
+    OperationRefused, or _Contradiction if the proof contradicts a transfer that was imported
+    before."""
     committee = books.committee
     fact = proven.facts[0] if proven.facts else None
     if not isinstance(fact, Exported) or fact.committee != committee.id:
-        raise Refused("invalid_proof")
+        raise OperationRefused("invalid_proof")
     proven_crossing = Crossing(fact.number, fact.operation, fact.account, fact.to, fact.amount)
     if proven_crossing != crossings[-1]:
-        raise Refused("invalid_proof")
+        raise OperationRefused("invalid_proof")
     link = border.imported_link
     for crossing in crossings:
         link = compute_link(committee.network, border.committee, committee.id, link, crossing)
@@ -221,7 +222,7 @@ def _check_transfers(
         # With one transfer, the link depends only on the earlier imports and the proven fact. Both
         # were certified, so the other committee has lied.
         raise _Contradiction("two_transfers")
-    raise Refused("invalid_proof")
+    raise OperationRefused("invalid_proof")
 
 
 def _check_not_overdrawn(books: Books, border: Border, amount: int) -> None:
@@ -256,12 +257,12 @@ def _credit(books: Books, source: bytes, crossing: Crossing) -> None:
     )
 
 
-def _renew(books: Books, border: Border, proven: light.Proven) -> None:
+def _renew(books: Books, border: Border, proven: light.ProvenFacts) -> None:
     """Update the other committee's members, or the time at which they were last proven."""
     if proven.facts:
-        raise Refused("invalid_proof")
+        raise OperationRefused("invalid_proof")
     if not proven.followed and proven.anchor.time_ms <= border.time_ms:
-        raise Refused("nothing_new")
+        raise OperationRefused("nothing_new")
     _update_from_proof(books, border, proven)
     anchor = proven.anchor
     books.emit(
@@ -270,7 +271,7 @@ def _renew(books: Books, border: Border, proven: light.Proven) -> None:
 
 
 def _update_from_proof(
-    books: Books, border: Border, proven: light.Proven, **changes: object
+    books: Books, border: Border, proven: light.ProvenFacts, **changes: object
 ) -> None:
     followed = tuple(
         BorderEpoch(epoch.epoch, epoch.start, epoch.members, time_ms)
@@ -291,7 +292,7 @@ def _freeze(books: Books, ordered: OrderedOperation, border: Border, reason: Fre
 
 def _list_voters(books: Books, border: Border) -> tuple[Voters, ...]:
     """The other committee's epochs whose certificates still count as evidence: those whose members
-    cannot have taken their bonds back yet. Raises Refused if there are none.
+    cannot have taken their bonds back yet. Raises OperationRefused if there are none.
     """
     committee = books.committee
     epochs = border.epochs
@@ -307,5 +308,5 @@ def _list_voters(books: Books, border: Border) -> tuple[Voters, ...]:
         epoch for epoch, end_ms in zip(voters, ends_ms, strict=True) if end_ms >= oldest_ms
     )
     if not fresh:
-        raise Refused("stale_border")
+        raise OperationRefused("stale_border")
     return fresh

@@ -14,7 +14,7 @@ from protocols.ledger.committee_model import ClockReport
 from protocols.ledger.members.upgrades import require_member
 from protocols.ledger.operations.members import ReportClock
 from protocols.ledger.outages import move_long_deadlines, shift
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.pbft.clock import compute_median
 
 LEAD_MS_MIN = 86_400_000
@@ -24,10 +24,10 @@ REPORT_LIFETIME_MS = 3_600_000
 
 
 def report(books: Books, signer: bytes, body: ReportClock) -> None:
-    """Record how far the agreed time is ahead of a member's clock. Raises Refused."""
+    """Record how far the agreed time is ahead of a member's clock. Raises OperationRefused."""
     require_member(books, signer)
     if not is_far_behind(books, body.clock_ms):
-        raise Refused("clock_not_behind")
+        raise OperationRefused("clock_not_behind")
     lead_ms = books.time_ms - body.clock_ms
     books.clocks[signer] = ClockReport(signer, lead_ms, books.time_ms + REPORT_LIFETIME_MS)
     books.emit(ClockReported(account=signer, lead_ms=lead_ms))

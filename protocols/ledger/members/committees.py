@@ -38,7 +38,7 @@ from protocols.ledger.bridge_model import Border, BorderEpoch
 from protocols.ledger.committee_model import Formed, Proposal
 from protocols.ledger.operations.operation import ConsentCommittee, FormCommittee
 from protocols.ledger.operations.ordered import OrderedOperation
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.pbft.committee import Committee
 
 FORMED_MEMBERS_MIN = 4
@@ -68,7 +68,7 @@ class FormedGenesis(Founding, frozen=True, forbid_unknown_fields=True, kw_only=T
 
 
 def propose(books: Books, ordered: OrderedOperation, body: FormCommittee) -> None:
-    """Record a proposal to form a committee. Raises Refused."""
+    """Record a proposal to form a committee. Raises OperationRefused."""
     _check_limits(books, ordered.signer)
     _check_terms(books, body)
     committee = books.committee
@@ -97,17 +97,18 @@ def propose(books: Books, ordered: OrderedOperation, body: FormCommittee) -> Non
 
 
 def consent(books: Books, ordered: OrderedOperation, body: ConsentCommittee) -> None:
-    """Put a member's share in transit; the last one forms the committee. Raises Refused."""
+    """Put a member's share in transit; the last one forms the committee. Raises
+    OperationRefused."""
     signer = ordered.signer
     proposal = books.proposals.get(body.committee)
     if proposal is None:
-        raise Refused("unknown_proposal")
+        raise OperationRefused("unknown_proposal")
     if signer not in proposal.members:
-        raise Refused("not_named")
+        raise OperationRefused("not_named")
     if signer in proposal.consented:
-        raise Refused("already_consented")
+        raise OperationRefused("already_consented")
     if books.is_banned(signer):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     share = proposal.bond + proposal.free
     books.require_free(signer, share)
     proposal = msgspec.structs.replace(proposal, consented=(*proposal.consented, signer))
@@ -217,26 +218,26 @@ def _form(books: Books, proposal: Proposal) -> None:
 def _check_limits(books: Books, proposer: bytes) -> None:
     own_proposals = sum(proposal.proposer == proposer for proposal in books.proposals.values())
     if len(books.proposals) >= PROPOSALS_MAX or own_proposals >= PROPOSALS_PER_ACCOUNT_MAX:
-        raise Refused("too_many_proposals")
+        raise OperationRefused("too_many_proposals")
     if len(books.formed) + len(books.proposals) >= COMMITTEES_MAX:
-        raise Refused("too_many_committees")
+        raise OperationRefused("too_many_committees")
 
 
 def _check_terms(books: Books, body: FormCommittee) -> None:
     used_names = {proposal.name for proposal in books.proposals.values()}
     used_names.update(formed.name for formed in books.formed.values())
     if body.name == MAIN_COMMITTEE or body.name in used_names:
-        raise Refused("name_taken")
+        raise OperationRefused("name_taken")
     if len(set(body.members)) < len(body.members):
-        raise Refused("duplicate_member")
+        raise OperationRefused("duplicate_member")
     if len(body.members) < FORMED_MEMBERS_MIN:
-        raise Refused("too_few_members")
+        raise OperationRefused("too_few_members")
     if not all(books.stake.has(key) for key in body.members):
-        raise Refused("unknown_member")
+        raise OperationRefused("unknown_member")
     if any(books.is_banned(key) for key in body.members):
-        raise Refused("banned_member")
+        raise OperationRefused("banned_member")
     parameters = books.parameters
     if body.bond < parameters.bond_min or body.free < parameters.operation_fee:
-        raise Refused("share_too_small")
+        raise OperationRefused("share_too_small")
     if body.duration_ms > FORMATION_MS_MAX:
-        raise Refused("formation_too_long")
+        raise OperationRefused("formation_too_long")

@@ -7,7 +7,7 @@ from msgspec.structs import asdict
 from crdt.facts import COMMON, Fact, Minted
 from crdt.facts.cells import RECORD_DEPOSIT, CellWritten, WriterNamed
 from protocols.ledger.amounts import compute_moves
-from protocols.ledger.cells.store import Cell, Cells
+from protocols.ledger.cells.store import Cell, CellStore
 from protocols.ledger.successor.predecessor import Predecessor
 
 
@@ -31,9 +31,9 @@ def mint(predecessor: Predecessor) -> Iterator[Fact]:
     yield Minted(account=COMMON, moves=moves)
 
 
-def make_cells(predecessor: Predecessor) -> Cells:
+def make_cells(predecessor: Predecessor) -> CellStore:
     cells = (Cell(**asdict(cell), deposit=cell.deposit) for cell in predecessor.cells)
-    return Cells(
+    return CellStore(
         cells,
         predecessor.cell_revision,
         ((grant.owner, grant.writer) for grant in predecessor.writers),

@@ -17,25 +17,25 @@ from protocols.ledger.members import amendments, clocks, fees, seats, upgrades, 
 from protocols.ledger.operations.operation import JoinCommittee
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.seats import Volunteer
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN, Committee
 
 
 def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Volunteer) -> None:
     """Make the signer a member from the next epoch on, or an applicant where seats need consent.
-    Raises Refused."""
+    Raises OperationRefused."""
     signer = ordered.signer
     parameters = books.parameters
     if books.is_banned(signer):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     if books.committee.is_member(signer) or signer in books.joining:
-        raise Refused("already_member")
+        raise OperationRefused("already_member")
     if books.committee.n + len(books.joining) >= MEMBERS_MAX:
-        raise Refused("committee_full")
+        raise OperationRefused("committee_full")
     if body.semantics < books.semantics:
-        raise Refused("semantics_missing")
+        raise OperationRefused("semantics_missing")
     if books.get_standing_bond(signer) + body.bond < parameters.member_bond_min:
-        raise Refused("bond_too_small")
+        raise OperationRefused("bond_too_small")
     if books.has_seats_by_consent or isinstance(body, Volunteer):
         seats.apply_for_seat(books, signer, body)
         return
@@ -49,7 +49,7 @@ def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Voluntee
 
 def leave(books: Books, ordered: OrderedOperation) -> None:
     """Remove the signer from the committee from the next epoch on, or withdraw its application.
-    Raises Refused."""
+    Raises OperationRefused."""
     signer = ordered.signer
     member_count = books.committee.n - len(books.leaving)
     if signer in books.seating.applicants:
@@ -58,11 +58,11 @@ def leave(books: Books, ordered: OrderedOperation) -> None:
     if books.rules.member_votes:  # a newcomer may take the signer's place in the same batch
         member_count += len(books.joining)
     if not books.committee.is_member(signer) or signer in books.leaving:
-        raise Refused("not_a_member")
+        raise OperationRefused("not_a_member")
     if member_count == 1 or (
         member_count == BYZANTINE_MEMBERS_MIN and not books.rules.seats_by_consent
     ):
-        raise Refused("members_needed")
+        raise OperationRefused("members_needed")
     _check_change_limit(books)
     books.leaving.add(signer)
     books.emit(MemberLeft(account=signer))
@@ -122,7 +122,7 @@ def find_committee(books: Books, epoch: int) -> Committee | None:
 
 def _check_change_limit(books: Books) -> None:
     if len(books.joining) + len(books.leaving) >= books.parameters.epoch_changes_max:
-        raise Refused("epoch_full")
+        raise OperationRefused("epoch_full")
 
 
 def _expel(books: Books, wanted: set[bytes]) -> set[bytes]:

@@ -19,24 +19,24 @@ from protocols.ledger.members.borders import find_border, is_stale
 from protocols.ledger.members.committees import FORMED_MEMBERS_MIN
 from protocols.ledger.operations.borders import ReopenBorder
 from protocols.ledger.operations.ordered import OrderedOperation
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.pbft.committee import Committee
 
 
 def reopen(books: Books, ordered: OrderedOperation, body: ReopenBorder) -> None:
-    """Record a member's statement of the other committee's members. Raises Refused."""
+    """Record a member's statement of the other committee's members. Raises OperationRefused."""
     signer = ordered.signer
     if not books.committee.is_member(signer):
-        raise Refused("not_a_member")
+        raise OperationRefused("not_a_member")
     border = find_border(books, body.committee)
     _check_members(books, body)
     if not is_stale(books, border) or body.epoch < border.epochs[-1].epoch:
-        raise Refused("nothing_new")
+        raise OperationRefused("nothing_new")
     digest = hashlib.sha256(schema.encode(body)).digest()
     _drop_stale_statements(books)
     former = books.vouched.get((body.committee, signer))
     if former is not None and former.digest == digest:
-        raise Refused("already_consented")
+        raise OperationRefused("already_consented")
     books.vouched[body.committee, signer] = Vouched(body.committee, signer, digest, books.time_ms)
     agreeing = [
         each.time_ms
@@ -49,12 +49,12 @@ def reopen(books: Books, ordered: OrderedOperation, body: ReopenBorder) -> None:
 
 def _check_members(books: Books, body: ReopenBorder) -> None:
     if len(body.members) < FORMED_MEMBERS_MIN:
-        raise Refused("too_few_members")
+        raise OperationRefused("too_few_members")
     network = books.committee.network
     try:
         Committee(network, body.committee, body.epoch, body.members, body.start)
     except ValueError:
-        raise Refused("invalid_proof") from None
+        raise OperationRefused("invalid_proof") from None
 
 
 def _drop_stale_statements(books: Books) -> None:

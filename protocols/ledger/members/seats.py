@@ -20,7 +20,7 @@ from protocols.ledger.books import Books
 from protocols.ledger.members import upgrades
 from protocols.ledger.operations.operation import JoinCommittee
 from protocols.ledger.operations.seats import ConsentSeat, Volunteer, VoteSeats
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.seat_model import Applicant, SeatVote
 from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN
 
@@ -31,9 +31,9 @@ VOTE_LIFETIME_MS = 600_000
 
 def apply_for_seat(books: Books, signer: bytes, body: JoinCommittee | Volunteer) -> None:
     """Record the signer's application, or change its terms. The caller has checked that the signer
-    could be a member. Raises Refused."""
+    could be a member. Raises OperationRefused."""
     if not books.has_seats_by_consent:
-        raise Refused("seats_open")
+        raise OperationRefused("seats_open")
     applicants = books.seating.applicants
     is_volunteer = isinstance(body, Volunteer)
     books.require_free(signer, body.bond)
@@ -65,7 +65,7 @@ def withdraw(books: Books, applicant: bytes) -> None:
 
 
 def consent(books: Books, signer: bytes, body: ConsentSeat) -> None:
-    """Record or take back a member's consent. Raises Refused.
+    """Record or take back a member's consent. Raises OperationRefused.
 
     An applicant stays admitted when the members change. But if it then has fewer consents than the
     present quorum, any member can revoke the admission by refusing consent.
@@ -73,7 +73,7 @@ def consent(books: Books, signer: bytes, body: ConsentSeat) -> None:
     upgrades.require_member(books, signer)
     applicant = books.seating.applicants.get(body.applicant)
     if applicant is None:
-        raise Refused("no_such_applicant")
+        raise OperationRefused("no_such_applicant")
     consents = tuple(member for member in applicant.consents if member != signer)
     if body.consents:
         consents = applicant.consents if signer in applicant.consents else (*consents, signer)
@@ -81,7 +81,7 @@ def consent(books: Books, signer: bytes, body: ConsentSeat) -> None:
     is_admitted = has_quorum or (body.consents and applicant.is_admitted)
     changed = replace(applicant, consents=consents, is_admitted=is_admitted)
     if changed == applicant:
-        raise Refused("seat_consent_unchanged")
+        raise OperationRefused("seat_consent_unchanged")
     if body.consents and applicant.sponsor is None:
         is_alone = books.committee.n == 1
         sponsor = applicant.account if is_alone else books.seating.get_sponsor(signer)
@@ -95,12 +95,12 @@ def consent(books: Books, signer: bytes, body: ConsentSeat) -> None:
 
 
 def vote(books: Books, signer: bytes, body: VoteSeats) -> None:
-    """Record a member's vote; `enact` acts on it at the batch's end. Raises Refused."""
+    """Record a member's vote; `enact` acts on it at the batch's end. Raises OperationRefused."""
     upgrades.require_member(books, signer)
     if not books.has_seats_by_consent:
-        raise Refused("seats_open")
+        raise OperationRefused("seats_open")
     if body.epoch != books.committee.epoch:
-        raise Refused("epoch_passed")
+        raise OperationRefused("epoch_passed")
     until_ms = books.time_ms + VOTE_LIFETIME_MS
     books.seating.votes[signer] = SeatVote(signer, body.joining, body.replaced, until_ms)
     books.emit(SeatsVoted(account=signer, joining=body.joining, replaced=body.replaced))
@@ -199,7 +199,7 @@ def _keep_as_candidate(books: Books, member: bytes) -> None:
 
 def _find_displaced(books: Books) -> bytes | None:
     """The applicant to drop if the list is full: the oldest without any member's consent. Raises
-    Refused if there is none to drop.
+    OperationRefused if there is none to drop.
     """
     applicants = books.seating.applicants.values()
     if len(applicants) < APPLICANTS_MAX:
@@ -207,4 +207,4 @@ def _find_displaced(books: Books) -> bytes | None:
     for applicant in applicants:
         if not (applicant.consents or applicant.is_admitted):
             return applicant.account
-    raise Refused("too_many_applicants")
+    raise OperationRefused("too_many_applicants")

@@ -11,20 +11,20 @@ from protocols.ledger.books import Books
 from protocols.ledger.committee_model import Announced
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.upgrades import AnnounceSemantics, ConsentUpgrade
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.semantics import FIRST
 from protocols.pbft.committee import compute_quorum
 
 
 def announce(books: Books, ordered: OrderedOperation, body: AnnounceSemantics) -> None:
-    """Record the newest version that a member's program supports. Raises Refused."""
+    """Record the newest version that a member's program supports. Raises OperationRefused."""
     signer = ordered.signer
     require_member(books, signer)
     if body.semantics < books.semantics:
-        raise Refused("semantics_passed")
+        raise OperationRefused("semantics_passed")
     announcement = Announced(signer, body.semantics, body.program)
     if books.announced.get(signer) == announcement:
-        raise Refused("already_announced")
+        raise OperationRefused("already_announced")
     books.announced[signer] = announcement
     if books.consents.get(signer, FIRST) > body.semantics:
         del books.consents[signer]
@@ -32,18 +32,18 @@ def announce(books: Books, ordered: OrderedOperation, body: AnnounceSemantics) -
 
 
 def consent(books: Books, ordered: OrderedOperation, body: ConsentUpgrade) -> None:
-    """Record a member's consent; `find_due` says when there are enough. Raises Refused."""
+    """Record a member's consent; `find_due` says when there are enough. Raises OperationRefused."""
     signer = ordered.signer
     version = body.semantics
     require_member(books, signer)
     if version <= books.semantics:
-        raise Refused("semantics_passed")
+        raise OperationRefused("semantics_passed")
     if get_announced(books, signer) < version:
-        raise Refused("not_announced")
+        raise OperationRefused("not_announced")
     if count_supporting(books, books.committee.members, version) < books.committee.q:
-        raise Refused("too_few_announced")
+        raise OperationRefused("too_few_announced")
     if books.consents.get(signer) == version:
-        raise Refused("already_consented")
+        raise OperationRefused("already_consented")
     books.consents[signer] = version
     books.emit(UpgradeConsented(account=signer, semantics=version))
 
@@ -98,4 +98,4 @@ def forget_passed(books: Books) -> None:
 
 def require_member(books: Books, signer: bytes) -> None:
     if not books.committee.is_member(signer):
-        raise Refused("not_a_member")
+        raise OperationRefused("not_a_member")

@@ -24,14 +24,14 @@ from protocols.ledger.members import allowances, seats, upgrades
 from protocols.ledger.operations.members import TakePlace, VoteMember
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.polls import rules as polls
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.seat_model import Succession
 
 VETO_MS = 7 * 86_400_000
 
 
 def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
-    """Record, replace or take back a member's vote about another one. Raises Refused.
+    """Record, replace or take back a member's vote about another one. Raises OperationRefused.
 
     Naming the member as its own successor takes the vote back; naming none votes for removal.
     """
@@ -40,18 +40,18 @@ def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
     successor = body.successor
     upgrades.require_member(books, signer)
     if signer == member:
-        raise Refused("own_membership")
+        raise OperationRefused("own_membership")
     succession = books.seating.successions.get(member)
     is_withdrawal = successor == member
     if succession is not None and is_withdrawal and signer in succession.voters:
         _withdraw_vote(books, succession, signer)
         return
     if not books.committee.is_member(member) or member in books.closed:
-        raise Refused("no_such_member")
+        raise OperationRefused("no_such_member")
     if not is_withdrawal and successor is not None and books.committee.is_member(successor):
-        raise Refused("already_member")
+        raise OperationRefused("already_member")
     if books.votes.get((signer, member), member) == successor:
-        raise Refused("already_voted")
+        raise OperationRefused("already_voted")
     if is_withdrawal:
         del books.votes[signer, member]
     else:
@@ -61,24 +61,24 @@ def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
 
 def take_place(books: Books, ordered: OrderedOperation, body: TakePlace) -> None:
     """Let the signer replace a member, once a quorum has voted for that. From version 7 on, this
-    only begins the week in which the old key can veto. Raises Refused."""
+    only begins the week in which the old key can veto. Raises OperationRefused."""
     signer = ordered.signer
     member = body.member
     if books.committee.is_member(signer) or signer in books.joining:
-        raise Refused("already_member")
+        raise OperationRefused("already_member")
     if books.is_banned(signer) or books.is_banned(member):
-        raise Refused("banned")
+        raise OperationRefused("banned")
     if body.semantics < books.semantics:
-        raise Refused("semantics_missing")
+        raise OperationRefused("semantics_missing")
     if not has_quorum(books, member, signer):
-        raise Refused("too_few_votes")
+        raise OperationRefused("too_few_votes")
     if not books.rules.delayed_succession:
         _give_seat(books, member, signer, body.semantics)
         _close(books, member, signer)
         return
     former = books.seating.successions.get(member)
     if former is not None and former.successor == signer:
-        raise Refused("succession_under_way")
+        raise OperationRefused("succession_under_way")
     due_ms = books.time_ms + VETO_MS
     voters = _list_agreeing(books, member, signer)
     books.seating.successions[member] = Succession(
@@ -88,9 +88,9 @@ def take_place(books: Books, ordered: OrderedOperation, body: TakePlace) -> None
 
 
 def veto(books: Books, signer: bytes) -> None:
-    """Cancel the replacement of the signer's key, and the votes for it. Raises Refused."""
+    """Cancel the replacement of the signer's key, and the votes for it. Raises OperationRefused."""
     if signer not in books.seating.successions:
-        raise Refused("no_succession")
+        raise OperationRefused("no_succession")
     _cancel_succession(books, books.seating.successions[signer], is_vetoed=True)
 
 

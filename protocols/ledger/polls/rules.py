@@ -38,7 +38,7 @@ from protocols.ledger.polls.model import (
     count,
     is_valid,
 )
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 
 POLL_DEPOSIT = 1_000
 VOTER_DEPOSIT = 16
@@ -54,14 +54,15 @@ VOTER_NAMING_TIMEOUT_MS = 600_000
 
 
 def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
-    """Execute a poll operation. Returns a refused ballot as (index, reason). Raises Refused."""
+    """Execute a poll operation. Returns a refused ballot as (index, reason). Raises
+    OperationRefused."""
     match ordered.operation.body:
         case OpenPoll() as body:
             _open(books, ordered, body)
         case NameVoters() as body:
             poll = _get_open_poll(books, body.poll)
             if ordered.signer != poll.opener:
-                raise Refused("not_pollster")
+                raise OperationRefused("not_pollster")
             _check_voters(books, poll, body.voters)
             _enrol(books, poll, dict.fromkeys(body.voters, 1))
         case CarryBallots() as body:
@@ -98,7 +99,7 @@ def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
     terms = body.terms
     now_ms = books.time_ms
     if len(set(terms.options)) < len(terms.options):
-        raise Refused("options_repeat")
+        raise OperationRefused("options_repeat")
     id_ = compute_poll_id(books.committee, opener, ordered.operation.nonce)
     poll = Poll(id_, opener, terms, now_ms, now_ms + body.duration_ms, deposit=0)
     _check_voters(books, poll, body.voters)
@@ -107,7 +108,7 @@ def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
     )
     deposit, fees = compute_cost(books, terms.voters or len(weights))
     if deposit + sum(other.deposit for other in books.polls.values()) > POLL_DEPOSITS_MAX:
-        raise Refused("too_many_polls")
+        raise OperationRefused("too_many_polls")
     books.require_free(opener, deposit + fees)
     moves = compute_moves(
         (opener, "free", opener, "locked", deposit), (opener, "free", COMMON, "treasury", fees)
@@ -120,11 +121,11 @@ def _compute_bond_weights(books: Books, opener: bytes) -> dict[bytes, int]:
     """The voters' weights in a poll by bond. It scans all accounts, so a batch allows it once."""
     books.require_free(opener, POLL_DEPOSIT)
     if books.has_weighed:
-        raise Refused("polls_busy")
+        raise OperationRefused("polls_busy")
     books.has_weighed = True
     weights = list_bonded(books)
     if not 0 < len(weights) <= VOTERS_MAX:
-        raise Refused("wrong_voters")
+        raise OperationRefused("wrong_voters")
     return weights
 
 
@@ -133,9 +134,9 @@ def _check_voters(books: Books, poll: Poll, voters: Sequence[bytes]) -> None:
     last_key = poll.get_key(max(0, enrolled - 1))
     in_order = all(earlier < later for earlier, later in pairwise([last_key, *voters]))
     if not in_order or enrolled + len(voters) > poll.terms.voters:
-        raise Refused("wrong_voters")
+        raise OperationRefused("wrong_voters")
     if not all(map(books.stake.has, voters)):
-        raise Refused("unknown_account")
+        raise OperationRefused("unknown_account")
 
 
 def _enrol(books: Books, poll: Poll, weights: dict[bytes, int]) -> None:
@@ -157,7 +158,7 @@ def _count_ballots(books: Books, poll: Poll, body: CarryBallots) -> list[tuple[i
     The first bad ballot ends the operation; earlier ones count, so none is verified twice.
     """
     if not poll.has_all_voters:
-        raise Refused("voters_missing")
+        raise OperationRefused("voters_missing")
     choices = bytearray(poll.choices)
     counted = dict[bytes, int]()
     refused = list[tuple[int, str]]()
@@ -185,9 +186,9 @@ def _withdraw(books: Books, signer: bytes, poll: Poll) -> None:
     """Withdraw a poll. This is allowed only before the first ballot, so that an opener cannot
     withdraw a poll that it sees losing."""
     if signer != poll.opener:
-        raise Refused("not_pollster")
+        raise OperationRefused("not_pollster")
     if any(choice != NO_BALLOT for choice in poll.choices):
-        raise Refused("poll_has_ballots")
+        raise OperationRefused("poll_has_ballots")
     books.emit(replace(_end(books, poll), withdrawn=True))
 
 
@@ -201,15 +202,15 @@ def _end(books: Books, poll: Poll) -> PollEnded:
 def _name_delegate(books: Books, signer: bytes, delegate: bytes | None) -> None:
     former = books.delegates.get(signer)
     if delegate in (signer, former):
-        raise Refused("same_delegate")
+        raise OperationRefused("same_delegate")
     if delegate is None:
         del books.delegates[signer]
         moves = compute_moves((signer, "locked", signer, "free", DELEGATE_DEPOSIT))
     else:
         if not books.stake.has(delegate):
-            raise Refused("unknown_account")
+            raise OperationRefused("unknown_account")
         if not former and len(books.delegates) >= DELEGATES_MAX:
-            raise Refused("too_many_polls")
+            raise OperationRefused("too_many_polls")
         deposit = 0 if former else DELEGATE_DEPOSIT
         books.require_free(signer, deposit)
         books.delegates[signer] = delegate
@@ -226,7 +227,7 @@ def forget_closed(books: Books, account: bytes) -> None:
 def _get_open_poll(books: Books, id_: bytes) -> Poll:
     poll = books.polls.get(id_)
     if poll is None or _get_end_ms(poll) <= books.time_ms:
-        raise Refused("unknown_poll")
+        raise OperationRefused("unknown_poll")
     return poll
 
 

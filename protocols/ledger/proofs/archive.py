@@ -38,11 +38,11 @@ StatementBytes = Annotated[bytes, msgspec.Meta(max_length=FRAME_BYTES_MAX)]
 CertificateBytes = Annotated[bytes, msgspec.Meta(max_length=CERTIFICATE_BYTES_MAX)]
 
 
-class Record(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type"):
+class ArchiveRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type"):
     """Base of all records."""
 
 
-class LogsHeader(Record, frozen=True, tag="logs"):
+class LogsHeader(ArchiveRecord, frozen=True, tag="logs"):
     """What the file holds: the logs of `committees`, and those of all peers, of `author` alone, or
     of none."""
 
@@ -54,7 +54,7 @@ class LogsHeader(Record, frozen=True, tag="logs"):
     author: Key | None
 
 
-class BatchRecord(Record, frozen=True, tag="batch"):
+class BatchRecord(ArchiveRecord, frozen=True, tag="batch"):
     """An ordered batch, and the log entry that its execution produced."""
 
     digest: Digest
@@ -64,7 +64,7 @@ class BatchRecord(Record, frozen=True, tag="batch"):
     entry: log.Entry
 
 
-class CertificateRecord(Record, frozen=True, tag="certificate"):
+class CertificateRecord(ArchiveRecord, frozen=True, tag="certificate"):
     """The certificate of a committee's head."""
 
     committee: CommitteeId
@@ -72,7 +72,7 @@ class CertificateRecord(Record, frozen=True, tag="certificate"):
     certificate: CertificateBytes
 
 
-class StateRecord(Record, frozen=True, tag="state"):
+class StateRecord(ArchiveRecord, frozen=True, tag="state"):
     """A certified state that the following batches build on. Its chunks come next."""
 
     committee: CommitteeId
@@ -83,33 +83,33 @@ class StateRecord(Record, frozen=True, tag="state"):
     leaves: Annotated[bytes, msgspec.Meta(max_length=LEAF_BYTES * CHUNKS_MAX)]
 
 
-class ChunkRecord(Record, frozen=True, tag="chunk"):
+class ChunkRecord(ArchiveRecord, frozen=True, tag="chunk"):
     """The next chunk of the preceding state."""
 
     data: Annotated[bytes, msgspec.Meta(min_length=1, max_length=STATE_CHUNK_BYTES)]
 
 
-class EntryRecord(Record, frozen=True, tag="entry"):
+class EntryRecord(ArchiveRecord, frozen=True, tag="entry"):
     """An entry of a peer's log with the proof of its head."""
 
     entry: log.Entry
     proof: Annotated[bytes, msgspec.Meta(max_length=PROOF_BYTES_MAX)]
 
 
-class ForkRecord(Record, frozen=True, tag="fork"):
+class ForkRecord(ArchiveRecord, frozen=True, tag="fork"):
     """A fork proof against a peer."""
 
     proof: Annotated[bytes, msgspec.Meta(max_length=FORK_BYTES_MAX)]
 
 
-class EpochEndRecord(Record, frozen=True, tag="epoch_end"):
+class EpochEndRecord(ArchiveRecord, frozen=True, tag="epoch_end"):
     """The end of an epoch whose entry is no longer stored; stands before the first batch."""
 
     committee: CommitteeId
     end: EpochEnd
 
 
-class LogsEnd(Record, frozen=True, tag="end"):
+class LogsEnd(ArchiveRecord, frozen=True, tag="end"):
     """The number of records before this one, and the digest of their bytes."""
 
     records: U63

@@ -101,7 +101,7 @@ class Anchor(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
 
 
 @dataclass(frozen=True, slots=True)
-class Proven:
+class ProvenFacts:
     """The facts that a bundle proves, and an updated `anchor` that is as new as the bundle's
     certificate. `signers` of `n` members signed that certificate.
     """
@@ -150,7 +150,7 @@ def decode_bundle(data: bytes) -> Bundle:
     return schema.decode(payload, Bundle, size_max=BUNDLE_BYTES_MAX)
 
 
-def verify_bundle(bundle: Bundle, anchor: Anchor, now_ms: int) -> Proven:
+def verify_bundle(bundle: Bundle, anchor: Anchor, now_ms: int) -> ProvenFacts:
     """Verify `bundle` from the trusted `anchor`, and return the facts that it proves. `now_ms` is
     the client's own clock.
 
@@ -164,7 +164,7 @@ def verify_bundle(bundle: Bundle, anchor: Anchor, now_ms: int) -> Proven:
     certified = _check_chain(bundle)
     signers = _check_head(committee, certified, bundle.certificate)
     facts = _verify_and_decode_facts(bundle.entry)
-    return Proven(
+    return ProvenFacts(
         position=bundle.entry.header.position,
         time_ms=bundle.entry.header.time_ms,
         facts=facts,

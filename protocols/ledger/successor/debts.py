@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from identity.keys import PrivateKey
-from protocols.calls.accounts import ACCOUNT_TAB, Account, drop_lost_payments
+from protocols.calls.accounts import ACCOUNT_TAB, CallAccount, drop_lost_payments
 from protocols.calls.rates import MICRO
-from protocols.calls.tabs import Terms, Total
+from protocols.calls.tabs import TabTerms, Total
 from protocols.ledger.books import Books
 from protocols.ledger.tabs.rules import compute_payout
 from protocols.pbft.committee import Committee
@@ -20,11 +20,11 @@ from protocols.pbft.committee import Committee
 
 def carry_debts(
     books: Books,
-    debts: Iterable[Account],
+    debts: Iterable[CallAccount],
     totals: Iterable[tuple[bytes, Total]],
     key: PrivateKey,
     successor: Committee,
-) -> list[Account]:
+) -> list[CallAccount]:
     """The debts to and from the node with `key` in the successor. `books` is the inherited
     state, and `totals` has the buyer and the latest total of each of the node's tabs."""
     debts_by_pair = {
@@ -38,7 +38,7 @@ def carry_debts(
             and tab.number == total.tab
             and (unclaimed_micro := compute_payout(tab, total.amount) * MICRO)
         ):
-            debt = debts_by_pair.get(pair, Account(*pair))
+            debt = debts_by_pair.get(pair, CallAccount(*pair))
             debts_by_pair[pair] = replace(
                 debt, amount=debt.amount + unclaimed_micro, billed=debt.billed + unclaimed_micro
             )
@@ -48,8 +48,8 @@ def carry_debts(
     ]
 
 
-def _sign(account: Account, key: PrivateKey, committee: Committee) -> bytes:
+def _sign(account: CallAccount, key: PrivateKey, committee: Committee) -> bytes:
     if account.buyer != key.public:
         return b""  # the buyer sends its total with the next call
-    terms = Terms(committee.network, committee.id, account.buyer, account.seller, ACCOUNT_TAB)
+    terms = TabTerms(committee.network, committee.id, account.buyer, account.seller, ACCOUNT_TAB)
     return terms.sign(key, 1, account.amount)

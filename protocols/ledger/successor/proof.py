@@ -50,7 +50,7 @@ class SuccessorOffer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     proof: FinalProof
 
 
-class History(NamedTuple):
+class ProvenHistory(NamedTuple):
     """A proven state, with the last entries' hashes by position. `committees` has the members of
     each epoch."""
 
@@ -79,7 +79,9 @@ def decode_offer(data: bytes) -> tuple[Genesis, FinalProof]:
     return decode_genesis(offer.genesis), offer.proof
 
 
-def verify_offer(offered: Genesis, proof: FinalProof, former: Genesis, now_ms: int) -> History:
+def verify_offer(
+    offered: Genesis, proof: FinalProof, former: Genesis, now_ms: int
+) -> ProvenHistory:
     """Check that `offered` follows from a certified state of `former`. Raises InvalidBytes or
     InvalidSuccessor."""
     network = former.compute_network_id()
@@ -92,7 +94,7 @@ def verify_offer(offered: Genesis, proof: FinalProof, former: Genesis, now_ms: i
     return history
 
 
-def replay_proof(proof: FinalProof, genesis: Genesis) -> History:
+def replay_proof(proof: FinalProof, genesis: Genesis) -> ProvenHistory:
     """Check every signature, and execute the batches. Raises InvalidBytes."""
     first = genesis.make_committee()
     chain = Chain(genesis, first, partial(check_receipt, first))
@@ -111,10 +113,10 @@ def replay_proof(proof: FinalProof, genesis: Genesis) -> History:
             _execute(chain, batch)
         heads[chain.get_position()] = chain.get_head()
         committees[chain.get_committee().epoch] = chain.get_committee()
-    return History(chain, committees, heads, proof, genesis)
+    return ProvenHistory(chain, committees, heads, proof, genesis)
 
 
-def judge_history(own: History, offered: History) -> Standing:
+def judge_history(own: ProvenHistory, offered: ProvenHistory) -> Standing:
     """Compare an offered history with this node's. It "conflicts" if it has other entries, states
     or members, and is "outdated" if it lacks later changes of what a successor takes over."""
     shared_positions = own.heads.keys() & offered.heads.keys()
@@ -136,7 +138,7 @@ def judge_history(own: History, offered: History) -> Standing:
     return "agrees"
 
 
-def _signers_were_members(own: History, offered: History) -> bool:
+def _signers_were_members(own: ProvenHistory, offered: ProvenHistory) -> bool:
     """Whether the offer's signers were the members at its positions, as far as `own` knows."""
     shared_epochs = own.committees.keys() & offered.committees.keys()
     if any(own.committees[epoch] != offered.committees[epoch] for epoch in shared_epochs):

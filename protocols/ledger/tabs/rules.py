@@ -18,13 +18,13 @@ from crdt.facts.tabs import TabClaimed, TabClosed, TabFunded, TabLapsed
 from crdt.moves import is_transit_account
 from identity.errors import InvalidBytes
 from protocols.calls.rates import MICRO, round_up
-from protocols.calls.tabs import PURPOSE, Terms, read_cover
+from protocols.calls.tabs import PURPOSE, TabTerms, read_cover
 from protocols.ledger.amounts import compute_moves
 from protocols.ledger.books import Books
 from protocols.ledger.cells import rules as cells
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.tabs import ClaimTab, CloseTab, FundTab
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.tabs.store import HeldTab
 
 TERM_MS = 86_400_000
@@ -42,7 +42,7 @@ _FIRST_TAB_NUMBER = 1 << 48
 
 
 def execute(books: Books, ordered: OrderedOperation) -> None:
-    """Execute an operation that funds, claims or closes a tab. Raises Refused."""
+    """Execute an operation that funds, claims or closes a tab. Raises OperationRefused."""
     body = ordered.operation.body
     if isinstance(body, FundTab):
         _fund(books, ordered.signer, body)
@@ -50,14 +50,14 @@ def execute(books: Books, ordered: OrderedOperation) -> None:
     assert isinstance(body, ClaimTab | CloseTab)
     tab = books.tabs.get(body.buyer, ordered.signer)
     if tab is None or (isinstance(body, CloseTab) and body.tab != tab.number):
-        raise Refused("unknown_tab")
+        raise OperationRefused("unknown_tab")
     if isinstance(body, CloseTab) and not tab.closes_ms:
-        raise Refused("tab_running")
+        raise OperationRefused("tab_running")
     claimed = tab if body.total is None else _claim(books, tab, body.total)
     if isinstance(body, CloseTab):
         _close(books, claimed)
     elif claimed is tab:  # the claim paid nothing
-        raise Refused("nothing_to_claim")
+        raise OperationRefused("nothing_to_claim")
 
 
 def compute_payout(tab: HeldTab, amount: int) -> int:
@@ -89,7 +89,7 @@ def _fund(books: Books, buyer: bytes, body: FundTab) -> None:
     deposit = 0 if tab else TAB_DEPOSIT
     books.require_free(buyer, body.amount + deposit)
     if read_cover(books, buyer, seller).credits + body.amount > COVER_MAX:
-        raise Refused("tab_full")
+        raise OperationRefused("tab_full")
     tab = tab or _open(books, buyer, seller)
     tab = replace(tab, cover=tab.cover + body.amount, ends_ms=books.time_ms + TERM_MS, closes_ms=0)
     books.tabs.put(tab)
@@ -104,10 +104,10 @@ def _open(books: Books, buyer: bytes, seller: bytes) -> HeldTab:
     seller, so that signed totals and unspent credits stay valid.
     """
     if seller in (buyer, COMMON) or is_transit_account(seller) or not books.stake.has(seller):
-        raise Refused("unknown_account")
+        raise OperationRefused("unknown_account")
     account_tabs = max(books.tabs.count_buying_and_selling(buyer, seller))
     if len(books.tabs) >= TABS_MAX or account_tabs >= ACCOUNT_TABS_MAX:
-        raise Refused("too_many_tabs")
+        raise OperationRefused("too_many_tabs")
     prepaid = read_cover(books, buyer, seller)
     if cell := books.cells.get(buyer, cells.make_prepaid_cell_name(seller, PURPOSE)):
         cells.end_cell(books, cell, buyer)
@@ -125,11 +125,11 @@ def _open(books: Books, buyer: bytes, seller: bytes) -> HeldTab:
 
 
 def _claim(books: Books, tab: HeldTab, statement: bytes) -> HeldTab:
-    terms = Terms(books.committee.network, books.committee.id, tab.buyer, tab.seller, tab.number)
+    terms = TabTerms(books.committee.network, books.committee.id, tab.buyer, tab.seller, tab.number)
     try:
         amount = min(terms.read(statement).amount, tab.cover * MICRO)
     except InvalidBytes:
-        raise Refused("bad_total") from None
+        raise OperationRefused("bad_total") from None
     if due := compute_payout(tab, amount):
         tab = replace(tab, paid=tab.paid + due, total=amount)
         books.tabs.put(tab)

@@ -41,9 +41,9 @@ from protocols.ledger.eligibility import (
 )
 from protocols.ledger.operations.operation import BidCommitment, BidOpening, OpenTasks, TaskSpec
 from protocols.ledger.operations.ordered import OrderedOperation
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.semantics import FIRST
-from protocols.ledger.task_model import Bid, Task, compute_task_id
+from protocols.ledger.task_model import CommittedBid, Task, compute_task_id
 from protocols.ledger.task_rules import former, metering, prices, room
 from protocols.ledger.task_rules.deposits import adjust_deposit, burn_unopened, fine_unopened
 from protocols.ledger.task_rules.endings import end_task, open_pool
@@ -86,7 +86,7 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
     """Open all tasks or none. Returns the refused ones as (index, reason)."""
     holders = count_holders(books, body.receipts)
     if len(books.tasks) + len(body.tasks) > books.parameters.tasks_open_max:
-        raise Refused("too_many_tasks")
+        raise OperationRefused("too_many_tasks")
     rejected: list[tuple[int, str]] = []
     checked: list[tuple[TaskSpec, Verification]] = []
     escrow = body.pool
@@ -94,13 +94,13 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
         try:
             spec = assign_checks(books, ordered.signer, requested)
             if len(holders.get(spec.input, ())) <= books.committee.f:
-                raise Refused("input_not_held")
+                raise OperationRefused("input_not_held")
             verification = _check_spec(books, ordered.signer, spec)
             escrow += _count_key_fees(books, spec) + compute_escrow(
                 books.parameters, books.committee.n, spec.budget, spec.terms, verification
             )
             books.require_free(ordered.signer, escrow)
-        except Refused as refused:
+        except OperationRefused as refused:
             rejected.append((index, refused.reason))
         else:
             checked.append((spec, verification))
@@ -125,13 +125,14 @@ def _count_key_fees(books: Books, spec: TaskSpec) -> int:
 
 
 def count_holders(books: Books, receipts: Iterable[bytes]) -> dict[bytes, set[bytes]]:
-    """For each blob's digest, the members whose receipts say that they store it. Raises Refused."""
+    """For each blob's digest, the members whose receipts say that they store it. Raises
+    OperationRefused."""
     holders: dict[bytes, set[bytes]] = {}
     for data in receipts:
         try:
             signer, receipt = books.check_receipt(data)
         except InvalidBytes:
-            raise Refused("invalid_receipt") from None
+            raise OperationRefused("invalid_receipt") from None
         if books.committee.is_member(signer):
             for blob in receipt.blobs:
                 holders.setdefault(blob, set()).add(signer)
@@ -139,42 +140,42 @@ def count_holders(books: Books, receipts: Iterable[bytes]) -> dict[bytes, set[by
 
 
 def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
-    """Validate a new task, and return how its result will be checked. Raises Refused."""
+    """Validate a new task, and return how its result will be checked. Raises OperationRefused."""
     parameters = books.parameters
     terms = spec.terms
     check_terms(parameters, terms, spec.duration_ms, spec.budget)
     check_pack_terms(terms)
     if read_checking(terms).admits_any_pair:
         if not has_comparers(books, spec.capability, requester, terms):
-            raise Refused("too_few_to_compare")
+            raise OperationRefused("too_few_to_compare")
         return "exact"
     verification = terms.verification
     sellers_needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
     query = (books, spec.capability, requester, terms)
     eligible_count = room.count_eligible(*query, sellers_needed)
     if not eligible_count and is_offered_otherwise(books, spec.capability, verification):
-        raise Refused("offered_otherwise")
+        raise OperationRefused("offered_otherwise")
     if WAYS[verification].reruns:
         if has_verifiers(books, spec.capability, requester, terms) or terms.checks:
             bond_min = compute_bond_min(parameters, terms, spec.budget)
             if not room.count_eligible(*query, count_max=1, bond_min=bond_min):
-                raise Refused("bonds_too_small_to_sample")
+                raise OperationRefused("bonds_too_small_to_sample")
         elif terms.or_judged and not room.requires_member_checks(*query):
             verification = "judged"
         else:
-            raise Refused("too_few_verifiers")
+            raise OperationRefused("too_few_verifiers")
     if WAYS[verification].is_scored and (
         eligible_count <= terms.panel or not room.has_panel(*query)
     ):
-        raise Refused("too_few_judges")
+        raise OperationRefused("too_few_judges")
     if not eligible_count:
-        raise Refused("not_offered")
+        raise OperationRefused("not_offered")
     invited = (terms.votes.invited or ()) if terms.votes else ()
     voters = select_eligible(books, invited, spec.capability, requester, "votes")
     if len(select_able(books, voters, spec.capability, terms)) < len(invited):
-        raise Refused("invited_cannot_vote")
+        raise OperationRefused("invited_cannot_vote")
     if terms.votes and eligible_count < terms.votes.seats:
-        raise Refused("too_few_voters")
+        raise OperationRefused("too_few_voters")
     return verification
 
 
@@ -377,15 +378,15 @@ def requeue_task(books: Books, task: Task, pause_ms: int = 0) -> None:
 
 def commit_bid(books: Books, signer: bytes, item: BidCommitment) -> None:
     """Record a commitment to a bid and lock its deposit, or record that the seller declines to bid.
-    Raises Refused."""
+    Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if task.stage != "bid_commit":
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     if signer not in task.waiting:
-        raise Refused("already_bid" if signer in task.bids else "not_invited")
+        raise OperationRefused("already_bid" if signer in task.bids else "not_invited")
     deposit = task.deposit if item.commitment is not None else 0
     books.require_free(signer, deposit)
-    task.bids[signer] = Bid(item.commitment)
+    task.bids[signer] = CommittedBid(item.commitment)
     if item.slots and task.rules.waiting_for_room:
         task.bids[signer].is_busy = item.commitment is None
         slots = books.agents[signer].slots
@@ -406,18 +407,18 @@ def commit_bid(books: Books, signer: bytes, item: BidCommitment) -> None:
 
 
 def reveal_bid(books: Books, signer: bytes, item: BidOpening) -> None:
-    """Record a revealed bid, which must match its commitment. Raises Refused."""
+    """Record a revealed bid, which must match its commitment. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if task.stage != "bid_reveal":
-        raise Refused("too_early" if task.stage == "bid_commit" else "too_late")
+        raise OperationRefused("too_early" if task.stage == "bid_commit" else "too_late")
     if signer not in task.waiting:
-        raise Refused("nothing_to_reveal")
+        raise OperationRefused("nothing_to_reveal")
     committee = books.committee
     seal = compute_bid_commitment(
         committee.network, committee.id, task.id, task.round, signer, item.price, item.salt
     )
     if seal != task.bids[signer].commitment:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     task.bids[signer].price = item.price
     books.emit(BidRevealed(task=task.id, round=task.round, bidder=signer, price=item.price))
     books.hear(task, signer)
@@ -509,7 +510,7 @@ def _end_unsold(
 def _start_lease(
     books: Books,
     task: Task,
-    winner: mechanisms.Award,
+    winner: mechanisms.UnitAward,
     bids: tuple[TaskBid, ...],
     moves: tuple[Move, ...],
 ) -> None:
@@ -572,10 +573,10 @@ def return_deposits(task: Task, bidders: Iterable[bytes]) -> tuple[Move, ...]:
 
 
 def find_round(books: Books, id_: bytes, round_: int) -> Task:
-    """The task whose present round is `round_`. Raises Refused."""
+    """The task whose present round is `round_`. Raises OperationRefused."""
     task = books.tasks.get(id_)
     if task is None:
-        raise Refused("unknown_task")
+        raise OperationRefused("unknown_task")
     if task.round != round_ or task.stage == "queued":
-        raise Refused("wrong_round")
+        raise OperationRefused("wrong_round")
     return task

@@ -13,7 +13,7 @@ from msgspec import UNSET, UnsetType
 
 from crdt.facts import Phase, Progressed, VerifiersDrawn
 from protocols.ledger.books import Books
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.slashing import pause
 from protocols.ledger.task_stages import enter_stage
@@ -103,16 +103,16 @@ def is_alive(books: Books, task: Task, party: bytes) -> bool:
 
 
 def record_heartbeat(books: Books, task: Task, signer: bytes) -> None:
-    """Record a drawn checker's heartbeat. Raises Refused."""
+    """Record a drawn checker's heartbeat. Raises OperationRefused."""
     interval_ms = compute_beat_ms(books.get_parameters(task), task)
     if task.stage not in ("work_commit", "extra_commit") or signer not in task.waiting:
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     if books.time_ms >= task.checks_ms:
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     if task.terms.sealed and signer not in task.keys:
-        raise Refused("too_early")
+        raise OperationRefused("too_early")
     if books.time_ms < task.beats[signer] + interval_ms // BEATS_PER_INTERVAL_MAX:
-        raise Refused("too_early")
+        raise OperationRefused("too_early")
     task.beats[signer] = books.time_ms
     reschedule(books, task)
     emit_heartbeat(books, task, min(books.time_ms + interval_ms, task.checks_ms), signer)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from protocols.auction.commit_reveal import compute_draw
 from protocols.ledger.books import Books
-from protocols.ledger.sellers import Seller
+from protocols.ledger.sellers import IndexedSeller
 from protocols.ledger.task_model import Task
 
 LARGE_FILE_BYTES = 1 << 20
@@ -52,10 +52,10 @@ def forget_holder(books: Books, task: Task, key: bytes) -> None:
 
 def seat_holders(
     holders: tuple[bytes, ...],
-    drawn: list[Seller],
-    find_invitable: Callable[[bytes], Seller | None],
+    drawn: list[IndexedSeller],
+    find_invitable: Callable[[bytes], IndexedSeller | None],
     seed: bytes,
-) -> list[Seller]:
+) -> list[IndexedSeller]:
     """Return the `drawn` bidders, with some replaced by holders of the file until `HOLDER_SEATS` of
     them are holders.
 

@@ -10,7 +10,7 @@ from protocols.ledger.amounts import Part, compute_moves, compute_share
 from protocols.ledger.books import Books
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.tasks import Beat, CancelTask
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules import checks, metering, outputs
 from protocols.ledger.task_rules.bidding import find_round, return_deposits
@@ -21,7 +21,7 @@ from protocols.ledger.task_terms import compute_beat_ms, compute_lease_ms
 
 
 def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
-    """Record a heartbeat; the next is due one interval from now. Raises Refused."""
+    """Record a heartbeat; the next is due one interval from now. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if task.rules.heartbeats and signer in task.verifiers:
         checks.record_heartbeat(books, task, signer)
@@ -29,18 +29,18 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     interval_ms = compute_beat_ms(books.get_parameters(task), task)
     end_ms = task.lease_ms + task.terms.grace_ms
     if signer != task.executor:
-        raise Refused("not_executor")
+        raise OperationRefused("not_executor")
     if task.rules.heartbeats and task.stage == "delivery":
         outputs.extend_delivery(books, task)
         return
     if task.stage != "lease" or books.time_ms >= end_ms:
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     if not interval_ms:
-        raise Refused("no_heartbeat_wanted")
+        raise OperationRefused("no_heartbeat_wanted")
     if books.time_ms < task.beat_ms + interval_ms // BEATS_PER_INTERVAL_MAX:
-        raise Refused("too_early")
+        raise OperationRefused("too_early")
     if item.progress_ppm < task.progress_ppm:
-        raise Refused("progress_goes_back")
+        raise OperationRefused("progress_goes_back")
     task.beat_ms = books.time_ms
     task.progress_ppm = item.progress_ppm
     enter_stage(books, task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
@@ -48,18 +48,18 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
 
 
 def cancel(books: Books, ordered: OrderedOperation, body: CancelTask) -> None:
-    """Cancel a task for its buyer. Raises Refused."""
+    """Cancel a task for its buyer. Raises OperationRefused."""
     task = books.tasks.get(body.task)
     if task is None:
-        raise Refused("unknown_task")
+        raise OperationRefused("unknown_task")
     if ordered.signer != task.requester:
-        raise Refused("not_requester")
+        raise OperationRefused("not_requester")
     if task.stage == "lease":
         if task.overdue:
-            raise Refused("too_late")
+            raise OperationRefused("too_late")
         _cancel_agreement(books, task)
     elif task.stage not in ("queued", "bid_commit", "bid_reveal"):
-        raise Refused("work_sealed")
+        raise OperationRefused("work_sealed")
     lateness.excuse(books, task.waiting)
     refund: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
     moves = compute_moves(refund) + return_deposits(task, task.bids)

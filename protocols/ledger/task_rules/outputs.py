@@ -10,7 +10,7 @@ from protocols.genesis import PPM
 from protocols.ledger import lateness
 from protocols.ledger.books import Books
 from protocols.ledger.operations.tasks import AcceptWork
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_model import Task, get_result
 from protocols.ledger.task_rules import panel
 from protocols.ledger.task_rules.bidding import find_round, retry_task
@@ -50,14 +50,15 @@ def begin_delivery(books: Books, task: Task) -> None:
 
 def extend_delivery(books: Books, task: Task) -> None:
     """Extend the delivery's deadline on a heartbeat of the seller. Extensions are allowed because a
-    missed delivery is fined, and the buyer's input may have made the output large. Raises Refused.
+    missed delivery is fined, and the buyer's input may have made the output large. Raises
+    OperationRefused.
     """
     assert task.executor is not None
     if books.time_ms >= task.checks_ms:
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     interval_ms = compute_beat_ms(books.get_parameters(task), task)
     if books.time_ms < task.beat_ms + interval_ms // BEATS_PER_INTERVAL_MAX:
-        raise Refused("too_early")
+        raise OperationRefused("too_early")
     task.beat_ms = books.time_ms
     duration_ms = max(interval_ms, books.get_parameters(task).delivery_phase_ms)
     enter_stage(
@@ -111,14 +112,14 @@ def emit_output_held(books: Books, task: Task, answer_deadline_ms: int | None) -
 
 
 def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
-    """Record the share of the price that the buyer accepts to pay. Raises Refused."""
+    """Record the share of the price that the buyer accepts to pay. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if signer != task.requester:
-        raise Refused("not_requester")
+        raise OperationRefused("not_requester")
     if task.stage != "acceptance":
-        raise Refused("too_early" if task.checking.is_unchecked else "not_asked")
+        raise OperationRefused("too_early" if task.checking.is_unchecked else "not_asked")
     if 0 < item.paid_ppm < PPM and not task.checking.may_pay_part:
-        raise Refused("all_or_nothing")
+        raise OperationRefused("all_or_nothing")
     task.answer_ppm = item.paid_ppm
     emit_buyer_answer(books, task, item.paid_ppm, silent=False)
     books.hear(task, signer)

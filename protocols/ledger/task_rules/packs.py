@@ -16,14 +16,14 @@ from crdt.log import compute_root
 from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from protocols.genesis import PPM
 from protocols.ledger.checking import read_checking
-from protocols.ledger.refused import Refused
-from protocols.ledger.task_model import Task, Work
+from protocols.ledger.refused import OperationRefused
+from protocols.ledger.task_model import CommittedWork, Task
 
 
 def check_pack_terms(terms: TaskTerms) -> None:
-    """Raises Refused for terms that a pack cannot have."""
+    """Raises OperationRefused for terms that a pack cannot have."""
     if terms.items and not is_packable(terms):
-        raise Refused("terms_not_for_packs")
+        raise OperationRefused("terms_not_for_packs")
 
 
 def is_packable(terms: TaskTerms) -> bool:
@@ -33,13 +33,13 @@ def is_packable(terms: TaskTerms) -> bool:
 
 
 def check_opening(task: Task, pack: PackRoot | UnsetType, *, is_rejection: bool) -> None:
-    """Raise Refused unless a revealed result has the right form. A pack's result needs a Merkle
-    root and at least one item that ran. A rejection, or the result of any other task, must have no
-    root."""
+    """Raise OperationRefused unless a revealed result has the right form. A pack's result needs a
+    Merkle root and at least one item that ran. A rejection, or the result of any other task, must
+    have no root."""
     needs_root = bool(task.terms.items) and not is_rejection
     has_root = pack is not UNSET
     if needs_root != has_root or (pack and pack.left_out >= task.items):
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
 
 
 def summarize_leaves(leaves: Sequence[bytes]) -> PackRoot:
@@ -50,7 +50,7 @@ def summarize_leaves(leaves: Sequence[bytes]) -> PackRoot:
     return PackRoot(compute_root(leaves), left_out, digest)
 
 
-def is_lie(work: Work, agreed: Work) -> bool:
+def is_lie(work: CommittedWork, agreed: CommittedWork) -> bool:
     """Whether a result that differs from the `agreed` one is an offence. A node with other limits
     may reject or leave out other items. So a differing pack is a lie only if it has the same gaps
     as the right one, or the same output bytes under a different root."""

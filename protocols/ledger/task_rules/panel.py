@@ -10,7 +10,7 @@ from protocols.auction.commit_reveal import compute_draw, compute_score_commitme
 from protocols.ledger.books import Books
 from protocols.ledger.eligibility import list_eligible_members, select_able
 from protocols.ledger.operations.tasks import ScoreOpening
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_model import REVEAL_STAGES, Task
 from protocols.ledger.task_rules.bidding import find_round
 from protocols.ledger.task_rules.checks import ask_drawn
@@ -39,21 +39,21 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
 
 
 def reveal_score(books: Books, signer: bytes, item: ScoreOpening) -> None:
-    """Open a sealed score. Raises Refused."""
+    """Open a sealed score. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if not task.checking.is_scored:
-        raise Refused("not_judged")
+        raise OperationRefused("not_judged")
     if task.stage not in REVEAL_STAGES:
-        raise Refused("too_early")
+        raise OperationRefused("too_early")
     if signer not in task.waiting:
-        raise Refused("nothing_to_reveal")
+        raise OperationRefused("nothing_to_reveal")
     committee = books.committee
     work = task.works[signer]
     commitment = compute_score_commitment(
         committee.network, committee.id, task.id, task.round, signer, item.score, item.salt
     )
     if commitment != work.commitment:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     work.score = item.score
     books.emit(ScoreRevealed(task=task.id, round=task.round, party=signer, score=item.score))
     books.hear(task, signer)

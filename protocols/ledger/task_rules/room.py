@@ -38,7 +38,7 @@ from protocols.ledger.eligibility import (
     list_eligible_members,
     select_able,
 )
-from protocols.ledger.sellers import ELIGIBLE, PRESENT, Seller, Status
+from protocols.ledger.sellers import ELIGIBLE, PRESENT, IndexedSeller, Status
 from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.holders import list_holders, seat_holders
 from protocols.ledger.task_rules.in_use import has_free
@@ -94,7 +94,7 @@ class _UninvitableSellers:
     def __contains__(self, key: object) -> bool:
         return self.find_invitable(cast(bytes, key)) is None
 
-    def find_invitable(self, key: bytes) -> Seller | None:
+    def find_invitable(self, key: bytes) -> IndexedSeller | None:
         books = self.unable.books
         task = self.unable.task
         seller = find_available_offer(books, key, task.capability)
@@ -105,7 +105,7 @@ class _UninvitableSellers:
         return None
 
 
-def fits(task: Task, seller: Seller, bond: int) -> bool:
+def fits(task: Task, seller: IndexedSeller, bond: int) -> bool:
     """Whether a seller with this bond may be asked for the task; see `sellers.Fits`. Sellers that
     are ruled out by their keys are in `_list_barred`.
     """
@@ -117,7 +117,7 @@ def fits(task: Task, seller: Seller, bond: int) -> bool:
     )
 
 
-def compute_quote(task: Task, seller: Seller) -> int:
+def compute_quote(task: Task, seller: IndexedSeller) -> int:
     """The most that the seller may bid for the task. Each item of a pack counts as
     an input of their mean size."""
     if (quote := seller.quote) is None:
@@ -222,14 +222,14 @@ def compute_seed(task: Task) -> bytes:
 
 def _draw_bidders(
     books: Books, task: Task, barred: set[bytes], seed: bytes, count: int
-) -> list[Seller]:
+) -> list[IndexedSeller]:
     """Draw bidders from the roll, and any shortfall from the present sellers with capacity. Sellers
     that hold the task's file then replace some of them.
     """
     sellers = get_sellers(books)
     capability = task.capability
     fit = partial(fits, task)
-    drawn: list[Seller] = []
+    drawn: list[IndexedSeller] = []
     query = (task.requester, task.terms.needs)
     if sellers.count(capability, ("free",)) > count:
         absent = _UninvitableSellers(_UnableSellers(books, task, barred))
@@ -282,7 +282,7 @@ def is_underpaid(books: Books, task: Task) -> bool:
     return is_offered and can_be_checked(books, task)
 
 
-def _fits_at_any_price(task: Task, seller: Seller, bond: int) -> bool:
+def _fits_at_any_price(task: Task, seller: IndexedSeller, bond: int) -> bool:
     return fits(task, seller._replace(quote=None), bond)
 
 
@@ -346,7 +346,11 @@ def draw_shortlist(
 
 
 def _offer_matches(
-    verification: CheckMethod | None, bond_min: int, needs_packs: bool, seller: Seller, bond: int
+    verification: CheckMethod | None,
+    bond_min: int,
+    needs_packs: bool,
+    seller: IndexedSeller,
+    bond: int,
 ) -> bool:
     is_able = bool(seller.offered.packs or not needs_packs)
     return is_able and verification in (None, seller.offered.way) and bond >= bond_min

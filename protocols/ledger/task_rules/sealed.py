@@ -16,7 +16,7 @@ from crdt.facts import COMMON, KeyGiven, KeyWithheld
 from protocols.ledger.amounts import Part, compute_moves
 from protocols.ledger.books import Books
 from protocols.ledger.operations.tasks import TaskKey
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_model import COMMIT_STAGES, Task
 from protocols.ledger.task_rules import metering
 from protocols.ledger.task_rules.bidding import begin_lease, find_round
@@ -37,16 +37,16 @@ OPENS_NOTHING = b""
 
 
 def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
-    """Record the key that the buyer gives to one seller or checker. Raises Refused."""
+    """Record the key that the buyer gives to one seller or checker. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if signer != task.requester:
-        raise Refused("not_requester")
+        raise OperationRefused("not_requester")
     if not task.terms.sealed:
-        raise Refused("not_sealed")
+        raise OperationRefused("not_sealed")
     if task.stage not in COMMIT_STAGES or item.reader not in task.waiting:
-        raise Refused("needs_no_key")
+        raise OperationRefused("needs_no_key")
     if item.reader in task.keys:
-        raise Refused("key_given")
+        raise OperationRefused("key_given")
     parameters = books.get_parameters(task)
     terms = task.terms
     key_timeout_ms = compute_key_ms(parameters, terms)
@@ -57,7 +57,7 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
         begun_ms = task.stage_deadline_ms - compute_check_ms(parameters, task)
     # Only a stage's own deadline stands still in an outage.
     if books.time_ms > begun_ms + key_timeout_ms and not books.rules.paused_deadlines:
-        raise Refused("too_late")  # the reader would have too little time left
+        raise OperationRefused("too_late")  # the reader would have too little time left
     task.keys[item.reader] = item.box
     if task.stage == "lease":
         begin_lease(books, task, item.reader, compute_lease_ms(parameters, terms) - key_timeout_ms)

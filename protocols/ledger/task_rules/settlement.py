@@ -37,7 +37,7 @@ Result = tuple[bytes, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class SellerGrade:
     """A seller's grade, with the shares of the price that are paid and burned, and the share of its
     deposit that burns.
     """
@@ -48,11 +48,11 @@ class Verdict:
     slash_ppm: int = 0
     burns_bonus: bool = False
 
-    def degrade(self, rules: Parameters) -> Verdict:
+    def degrade(self, rules: Parameters) -> SellerGrade:
         """The same result graded poor, and paid in part."""
-        return Verdict("poor", paid_ppm=rules.poor_pay_ppm, slash_ppm=rules.failure_slash_ppm)
+        return SellerGrade("poor", paid_ppm=rules.poor_pay_ppm, slash_ppm=rules.failure_slash_ppm)
 
-    def dispute(self, paid_ppm: int) -> Verdict:
+    def dispute(self, paid_ppm: int) -> SellerGrade:
         """The verdict if the buyer pays only `paid_ppm`, without proof of a fault. The rest of the
         price burns, and the seller keeps its deposit. An excellent result's bonus burns too, so
         that the buyer saves nothing by disputing."""
@@ -69,21 +69,21 @@ class Verdict:
         )
 
 
-def compute_verdict(books: Books, task: Task, *, is_excellent: bool = True) -> Verdict:
+def compute_verdict(books: Books, task: Task, *, is_excellent: bool = True) -> SellerGrade:
     """Grade a right result by its time: poor within the grace period after the lease, and excellent
     within half of the lease (if `is_excellent`).
     """
     assert task.committed_ms is not None
     if task.terms.grace_ms and task.committed_ms > task.lease_ms:
-        late = Verdict("poor").degrade(books.get_parameters(task))
+        late = SellerGrade("poor").degrade(books.get_parameters(task))
         return replace(late, slash_ppm=0) if task.rules.free_failures else late
     taken_ms, lease_ms = task.committed_ms - task.awarded_ms, task.lease_ms - task.awarded_ms
-    return Verdict("excellent" if is_excellent and 2 * taken_ms <= lease_ms else "satisfactory")
+    return SellerGrade("excellent" if is_excellent and 2 * taken_ms <= lease_ms else "satisfactory")
 
 
 def settle_poor(books: Books, task: Task, slash_ppm: int) -> None:
     """Grade the seller poor: `slash_ppm` of its task deposit burns, and it is not paid."""
-    _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm))
+    _pay(books, task, SellerGrade("poor", paid_ppm=0, slash_ppm=slash_ppm))
 
 
 def settle_unopened(books: Books, task: Task) -> Grade:
@@ -96,7 +96,7 @@ def settle_unopened(books: Books, task: Task) -> Grade:
     assert task.executor is not None
     is_sampled = task.rules.covered_samples and task.terms.audit_ppm < PPM
     fine = task.price * PPM // task.terms.audit_ppm if is_sampled else 0
-    verdict = Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
+    verdict = SellerGrade("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
     return _pay(books, task, verdict, compute_fine_moves(books, task.executor, fine))
 
 
@@ -112,15 +112,15 @@ def settle_undelivered(books: Books, task: Task) -> None:
     task.deposit -= from_deposit
     moves = compute_moves((executor, "locked", COMMON, "burned", from_deposit))
     moves += compute_fine_moves(books, executor, fine - from_deposit)
-    _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm), moves)
+    _pay(books, task, SellerGrade("poor", paid_ppm=0, slash_ppm=slash_ppm), moves)
 
 
 def settle_wrong(books: Books, task: Task, *, is_liar: bool) -> Grade:
     """Settle with a seller whose result the checkers outvoted: it is not paid. If it `is_liar`, it
     is graded byzantine and its deposit burns."""
     if is_liar:
-        return _pay(books, task, Verdict("byzantine", paid_ppm=0, slash_ppm=PPM))
-    return _pay(books, task, Verdict("poor", paid_ppm=0))
+        return _pay(books, task, SellerGrade("byzantine", paid_ppm=0, slash_ppm=PPM))
+    return _pay(books, task, SellerGrade("poor", paid_ppm=0))
 
 
 def settle_refused(books: Books, task: Task) -> None:
@@ -142,7 +142,7 @@ def settle_unreproduced(books: Books, task: Task, *, is_outvoted: bool) -> None:
     if is_outvoted:
         verdict = verdict.dispute(0)
     elif verdict.grade == "excellent":
-        verdict = Verdict("satisfactory", burns_bonus=True)
+        verdict = SellerGrade("satisfactory", burns_bonus=True)
     _pay(books, task, verdict)
     _end_settled(books, task, output=None, right=[], winner=None)
 
@@ -170,7 +170,7 @@ def fail_judged(books: Books, task: Task, judges: tuple[bytes, ...]) -> None:
     _pay(
         books,
         task,
-        Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm),
+        SellerGrade("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm),
         fees,
     )
     retry_task(books, task, executor)
@@ -221,7 +221,7 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
         note_refusal(books, task, party)
     # Burn the price, or a buyer could avoid paying by including an item on which machines differ.
     if executor in differing:
-        grade = _pay(books, task, Verdict("poor", paid_ppm=0, burned_ppm=PPM))
+        grade = _pay(books, task, SellerGrade("poor", paid_ppm=0, burned_ppm=PPM))
     elif executor in wrong:
         grade = settle_wrong(books, task, is_liar=executor in liars)
     elif task.works[executor].output is None:
@@ -250,7 +250,7 @@ def end_rejected(books: Books, task: Task, code: str) -> None:
 
 
 def settle_undisputed(
-    books: Books, task: Task, verdict: Verdict, judges: tuple[bytes, ...] = ()
+    books: Books, task: Task, verdict: SellerGrade, judges: tuple[bytes, ...] = ()
 ) -> None:
     """Accept the seller's output, pay it by `verdict`, pay the `judges`, and end the task."""
     result = get_result(task)
@@ -298,7 +298,7 @@ def _reject(
     )
 
 
-def _pay(books: Books, task: Task, verdict: Verdict, moves: tuple[Move, ...] = ()) -> Grade:
+def _pay(books: Books, task: Task, verdict: SellerGrade, moves: tuple[Move, ...] = ()) -> Grade:
     """Grade and pay the seller. The buyer is the rater, and its standing bond limits the weight of
     its ratings. `moves` are further payments to record in the same fact.
     """

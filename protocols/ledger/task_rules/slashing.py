@@ -16,8 +16,8 @@ from protocols.ledger.availability import set_offer
 from protocols.ledger.books import Books
 from protocols.ledger.members.membership import find_committee
 from protocols.ledger.operations.operation import Accuse
-from protocols.ledger.refused import Refused
-from protocols.ledger.seller_model import Agent
+from protocols.ledger.refused import OperationRefused
+from protocols.ledger.seller_model import SellerAccount
 from protocols.ledger.task_model import Task
 from protocols.pbft.evidence import check_equivocation, read_epoch
 
@@ -48,19 +48,19 @@ def compute_fine_moves(books: Books, account: bytes, fine: int) -> tuple[Move, .
 
 
 def accuse(books: Books, body: Accuse) -> None:
-    """Punish a member on evidence that it signed two contradictory votes. Raises Refused if the
-    evidence is invalid or the member is already banned."""
+    """Punish a member on evidence that it signed two contradictory votes. Raises OperationRefused
+    if the evidence is invalid or the member is already banned."""
     try:
         committee = find_committee(books, read_epoch(body.first))
         if committee is None:
-            raise Refused("no_evidence")
+            raise OperationRefused("no_evidence")
         offence = check_equivocation(committee, body.first, body.second)
     except InvalidBytes:
-        raise Refused("no_evidence") from None
+        raise OperationRefused("no_evidence") from None
     if books.is_banned(offence.offender):
-        raise Refused("already_punished")
+        raise OperationRefused("already_punished")
     if offence.offender not in books.agents:
-        set_offer(books, offence.offender, Agent())
+        set_offer(books, offence.offender, SellerAccount())
     _punish(books, offence.offender, offence.id, None)
 
 

@@ -29,8 +29,8 @@ from protocols.ledger import sampling
 from protocols.ledger.amounts import Part, compute_moves
 from protocols.ledger.books import Books
 from protocols.ledger.operations.samples import RecheckOpening, SampleOpening
-from protocols.ledger.refused import Refused
-from protocols.ledger.task_model import REVEAL_STAGES, Task, Work
+from protocols.ledger.refused import OperationRefused
+from protocols.ledger.task_model import REVEAL_STAGES, CommittedWork, Task
 from protocols.ledger.task_rules import metering, outputs, settlement, strikes, verification
 from protocols.ledger.task_rules.bidding import find_round, retry_task
 from protocols.ledger.task_rules.checks import note_refusal
@@ -52,20 +52,20 @@ _Votes = dict[int, dict[bytes, bytes]]
 
 def open_sample(books: Books, signer: bytes, opening: SampleOpening) -> None:
     """Record a checker's revealed sample, after verifying its proof for one item. Raises
-    Refused."""
+    OperationRefused."""
     task = _find_task_and_check_commitment(books, signer, opening, opening.root)
     if task.checking.is_recheck(task):
-        raise Refused("too_late")
+        raise OperationRefused("too_late")
     compared = opening.compared
     sample = task.checking.list_run(task, opening.salt)
     check = task.checking.read_check(task, signer, opening, sample)
     if compared is UNSET:
         if sample:
-            raise Refused("item_not_proven")
+            raise OperationRefused("item_not_proven")
     elif not _is_proven(
         task, opening, compared, sample, is_close=bool(check and not check.differing)
     ):
-        raise Refused("item_not_proven")
+        raise OperationRefused("item_not_proven")
     task.works[signer].output = opening.root
     if compared is not UNSET:
         assert task.executor is not None
@@ -91,11 +91,11 @@ def open_sample(books: Books, signer: bytes, opening: SampleOpening) -> None:
 
 
 def open_recheck(books: Books, signer: bytes, opening: RecheckOpening) -> None:
-    """Record a checker's results for the disputed items. Raises Refused."""
+    """Record a checker's results for the disputed items. Raises OperationRefused."""
     root = compute_root(opening.leaves)
     task = _find_task_and_check_commitment(books, signer, opening, root)
     if len(opening.leaves) != len(task.spot.disputed) or task.checking.compares_values:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     task.works[signer].output = root
     for number, leaf in zip(task.spot.disputed, opening.leaves, strict=True):
         _record_leaf(task, signer, number, leaf)
@@ -120,15 +120,15 @@ def _find_task_and_check_commitment(
     books: Books, signer: bytes, opening: SampleOpening | RecheckOpening, root: bytes
 ) -> Task:
     """Find the task for a checker's reveal, and check that `root` matches the checker's commitment.
-    Raises Refused."""
+    Raises OperationRefused."""
     task = find_round(books, opening.task, opening.round)
     if task.checking.opening != "open_sample" or task.stage not in REVEAL_STAGES:
-        raise Refused("too_early")
+        raise OperationRefused("too_early")
     if signer not in task.waiting:
-        raise Refused("nothing_to_reveal")
+        raise OperationRefused("nothing_to_reveal")
     context = (books.committee.network, books.committee.id, task.id, task.round, signer)
     if compute_work_commitment(*context, root, 0, opening.salt) != task.works[signer].commitment:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     return task
 
 
@@ -158,7 +158,7 @@ def _is_proven(
     return verify_path(seller_leaf, number, task.items, opening.claimed_path, work.pack.root)
 
 
-def _get_delivery(task: Task) -> Work:
+def _get_delivery(task: Task) -> CommittedWork:
     assert task.executor is not None
     return task.works[task.executor]
 
@@ -399,13 +399,13 @@ def _is_rejection(outvoted: tuple[bytes, bytes, bytes]) -> bool:
 
 def _list_faults(
     books: Books, task: Task, outvoted: list[tuple[bytes, bytes, bytes]]
-) -> list[strikes.Fault]:
+) -> list[strikes.ProvenFault]:
     """One fault for each outvoted party; a wrong output takes precedence over a rejection of the
     input. A party that gave an output for an item that the others rejected has no fault, because
     its machine may have higher limits."""
     fee = min(task.price, compute_check_fee(books.get_parameters(task), task.terms, task.budget))
     runs = _count_runs(task)
-    faults = dict[bytes, strikes.Fault]()
+    faults = dict[bytes, strikes.ProvenFault]()
     for party, leaf, result in sorted(outvoted, key=_is_rejection):
         if party in faults or result[0] != OUTPUT:
             continue
@@ -413,7 +413,7 @@ def _list_faults(
         fine = sampling.FINE_MULTIPLE * earned
         if party == task.executor:
             fine = sampling.compute_spot_fine(task.price, task.items)
-        faults[party] = strikes.Fault(
+        faults[party] = strikes.ProvenFault(
             party,
             output=leaf[-32:],
             result=result[-32:],

@@ -10,7 +10,7 @@ from protocols.ledger.books import Books
 from protocols.ledger.checking import WAYS, read_checking
 from protocols.ledger.eligibility import has_verifiers
 from protocols.ledger.operations.operation import TaskSpec
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_rules.room import count_eligible, requires_member_checks
 
 
@@ -31,13 +31,13 @@ def choose_checks(
 
 def assign_checks(books: Books, requester: bytes, spec: TaskSpec) -> TaskSpec:
     """`spec` with the kind of spot checks that is possible now, whichever kind it asked for. Raises
-    Refused.
+    OperationRefused.
     """
     checks: SpotChecks | UnsetType | None = read_checking(spec.terms).checks
     if checks in ("spot", "spot_by_workers") and WAYS[spec.terms.verification].reruns:
         checks = choose_checks(books, spec.capability, requester, spec.terms)
     if checks is None:
-        raise Refused("too_few_verifiers")
+        raise OperationRefused("too_few_verifiers")
     if checks:
         return replace(spec, terms=replace(spec.terms, checks=checks))
     return spec

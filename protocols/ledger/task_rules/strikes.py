@@ -25,7 +25,7 @@ STRIKE_MS = 30 * 24 * 3_600_000
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class ProvenFault:
     """`party` revealed the digest `output`, and enough members agree on `result`. `due` is the fine
     in credits."""
 
@@ -36,15 +36,15 @@ class Fault:
     due: int
 
 
-def make_fault(books: Books, task: Task, party: bytes, result: bytes) -> Fault:
+def make_fault(books: Books, task: Task, party: bytes, result: bytes) -> ProvenFault:
     """The fault of a party whose whole result differs from `result`."""
     work = task.works[party]
     assert work.output is not None
     due = _compute_fine(books, task, party)
-    return Fault(party, work.output, result, bool(work.rejection), due)
+    return ProvenFault(party, work.output, result, bool(work.rejection), due)
 
 
-def is_repeated(books: Books, task: Task, fault: Fault) -> bool:
+def is_repeated(books: Books, task: Task, fault: ProvenFault) -> bool:
     """Whether the wrong result is a repeat offence, which costs the party its bond. It is one if
     the task was awarded after the party, with a strike on record, offered the capability again.
     Under rules without strikes, every wrong result costs the bond."""
@@ -56,7 +56,7 @@ def is_repeated(books: Books, task: Task, fault: Fault) -> bool:
     return task.awarded_ms >= strike.renewed_ms
 
 
-def fine(books: Books, task: Task, fault: Fault) -> None:
+def fine(books: Books, task: Task, fault: ProvenFault) -> None:
     """Fine a party for its wrong result, and record a strike if it has none. A wrong rejection of
     the input may come from a temporary fault of the machine, so it is fined without a strike."""
     party = fault.party

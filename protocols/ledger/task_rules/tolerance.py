@@ -38,7 +38,7 @@ from protocols.ledger.amounts import Part, compute_moves
 from protocols.ledger.books import Books
 from protocols.ledger.checking.tolerance import list_dissents
 from protocols.ledger.operations.tasks import AcceptWork
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.sampling import Check, CheckState
 from protocols.ledger.task_model import Task, get_result
 from protocols.ledger.task_rules import metering, outputs, settlement, verification
@@ -80,7 +80,7 @@ def list_pending_checks(task: Task) -> list[Check]:
 
 def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
     """Record the buyer's or seller's verdict on the checks of a task with a tolerance. For other
-    tasks, record the buyer's verdict on the result. Raises Refused."""
+    tasks, record the buyer's verdict on the result. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     is_compared = task.checking.compares_values
     if not is_compared and item.refused is UNSET:
@@ -88,7 +88,7 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
         return
     is_awaited = is_compared and task.stage == "acceptance" and signer in task.waiting
     if not is_awaited or item.paid_ppm != PPM:
-        raise Refused("not_asked")
+        raise OperationRefused("not_asked")
     task.answer_ppm = PPM
     _record_answer(books, task, item.refused or ())
     books.hear(task, signer)

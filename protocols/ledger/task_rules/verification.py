@@ -23,9 +23,9 @@ from protocols.ledger.eligibility import list_eligible_members, select_able
 from protocols.ledger.operations.operation import RevealWork, WorkCommitment, WorkOpening
 from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.receipts import compute_digest_with_files
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.sampling import WORKERS_MAX
-from protocols.ledger.task_model import COMMIT_STAGES, REVEAL_STAGES, Task, Work
+from protocols.ledger.task_model import COMMIT_STAGES, REVEAL_STAGES, CommittedWork, Task
 from protocols.ledger.task_rules import metering
 from protocols.ledger.task_rules.bidding import count_holders, find_round, retry_task
 from protocols.ledger.task_rules.checks import (
@@ -63,12 +63,12 @@ file."""
 
 def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
     """Record a seller's or checker's commitment to its result, or its report of a failure. Raises
-    Refused."""
+    OperationRefused."""
     task = find_round(books, item.task, item.round)
     if (item.commitment is None) == (item.failure is None):
-        raise Refused("commitment_or_failure")
+        raise OperationRefused("commitment_or_failure")
     if item.commitment is not None and task.checking.is_voted:
-        raise Refused("answers_missing")
+        raise OperationRefused("answers_missing")
     is_delivering = task.stage == "delivery" and task.delivers_files and signer in task.waiting
     if is_delivering and item.failure == NO_FILE:
         # The seller is not fined: the buyer's input may have made the files too large for the
@@ -77,8 +77,10 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         end_undecided(books, task, is_unable=True)
         return
     if signer not in task.waiting or task.stage not in COMMIT_STAGES:
-        raise Refused("too_late" if signer in (task.executor, *task.verifiers) else "not_drawn")
-    task.works[signer] = Work(item.commitment)
+        raise OperationRefused(
+            "too_late" if signer in (task.executor, *task.verifiers) else "not_drawn"
+        )
+    task.works[signer] = CommittedWork(item.commitment)
     if item.commitment is not None:
         books.emit(
             WorkCommitted(
@@ -116,13 +118,13 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
 def reveal_works(
     books: Books, ordered: OrderedOperation, body: RevealWork
 ) -> list[tuple[int, str]]:
-    """Reveal committed results, each on its own. Raises Refused for invalid receipts."""
+    """Reveal committed results, each on its own. Raises OperationRefused for invalid receipts."""
     holders = count_holders(books, body.receipts)
     rejected = []
     for index, item in enumerate(body.works):
         try:
             _reveal_work(books, ordered.signer, item, holders)
-        except Refused as refused:
+        except OperationRefused as refused:
             rejected.append((index, refused.reason))
     return rejected
 
@@ -131,25 +133,25 @@ def _reveal_work(
     books: Books, signer: bytes, item: WorkOpening, holders_by_blob: dict[bytes, set[bytes]]
 ) -> None:
     """Record a revealed result. By signing it, the signer also states that it stores the output. In
-    the delivery stage, f+1 members must have stated that. Raises Refused."""
+    the delivery stage, f+1 members must have stated that. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     is_delivery = task.stage == "delivery"
     receipt_digest = compute_digest_with_files(item.output) if task.delivers_files else item.output
     holders = holders_by_blob.get(receipt_digest, set())
     reveals_whole_result = task.checking.opening == "reveal_work"
     if not is_delivery and (task.stage not in REVEAL_STAGES or not reveals_whole_result):
-        raise Refused("too_early")
+        raise OperationRefused("too_early")
     if signer not in task.waiting:
-        raise Refused("nothing_to_reveal")
+        raise OperationRefused("nothing_to_reveal")
     check_opening(task, item.pack, is_rejection=bool(item.rejection))
     if item.rejection:
         rejection = (compute_rejection_digest(item.rejection), 0)
         if not task.rules.paid_rejections or (item.output, item.output_bytes) != rejection:
-            raise Refused("commitment_mismatch")
+            raise OperationRefused("commitment_mismatch")
     elif is_delivery:
         holders = holders | ({signer} if books.committee.is_member(signer) else set())
         if len(holders) <= books.committee.f:
-            raise Refused("output_not_held")
+            raise OperationRefused("output_not_held")
     committee = books.committee
     pack = item.pack or None
     commitment = compute_work_commitment(
@@ -164,7 +166,7 @@ def _reveal_work(
     )
     work = task.works[signer]
     if commitment != work.commitment:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     work.output = item.output
     work.output_bytes = item.output_bytes
     work.rejection = item.rejection or None

@@ -31,7 +31,7 @@ from protocols.ledger.operations.votes import (
     SealAnswers,
     SealedAnswers,
 )
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_model import (
     COMMIT_STAGES,
     REVEAL_STAGES,
@@ -48,7 +48,7 @@ from protocols.ledger.task_rules.slashing import pause
 from protocols.ledger.task_stages import enter_stage
 from protocols.ledger.task_terms import compute_lease_ms
 from protocols.tasks.votes.answers import InvalidAnswers, unpack, write_text
-from protocols.tasks.votes.fold import Count, Vote, compute_weight, count_votes
+from protocols.tasks.votes.fold import VoteCount, WeightedVote, compute_weight, count_votes
 from protocols.tasks.votes.sealing import Place, open_hidden
 
 WORK_MAX = 8_192
@@ -70,12 +70,12 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
 
 
 def seal_answers(books: Books, signer: bytes, item: SealedAnswers) -> None:
-    """Take a seller's sealed answers. Raises Refused."""
+    """Take a seller's sealed answers. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if not task.checking.is_voted:
-        raise Refused("not_voted_on")
+        raise OperationRefused("not_voted_on")
     if signer not in task.waiting or task.stage not in COMMIT_STAGES:
-        raise Refused("too_late" if signer in task.verifiers else "not_drawn")
+        raise OperationRefused("too_late" if signer in task.verifiers else "not_drawn")
     task.answers[signer] = Answered(item.commitment, item.hidden)
     books.emit(
         WorkCommitted(task=task.id, round=task.round, party=signer, commitment=item.commitment)
@@ -87,14 +87,14 @@ def seal_answers(books: Books, signer: bytes, item: SealedAnswers) -> None:
 
 def ask_voters(books: Books, signer: bytes, item: AskedVoters) -> None:
     """Handle the buyer's request for `item.more` further voters; 0 begins the reveal stage. Raises
-    Refused."""
+    OperationRefused."""
     task = find_round(books, item.task, item.round)
     if signer != task.requester:
-        raise Refused("not_requester")
+        raise OperationRefused("not_requester")
     if task.stage != "asking":
-        raise Refused("not_asked")
+        raise OperationRefused("not_asked")
     if item.more > count_room(books, task):
-        raise Refused("too_many_voters")
+        raise OperationRefused("too_many_voters")
     if item.more:
         _draw_voters(books, task, item.more, escalated=True)
     else:
@@ -102,20 +102,20 @@ def ask_voters(books: Books, signer: bytes, item: AskedVoters) -> None:
 
 
 def open_answers(books: Books, signer: bytes, item: AnswersOpening) -> None:
-    """Open sealed answers. Raises Refused."""
+    """Open sealed answers. Raises OperationRefused."""
     task = find_round(books, item.task, item.round)
     if not task.checking.is_voted or task.stage not in REVEAL_STAGES:
-        raise Refused("too_early" if task.checking.is_voted else "not_voted_on")
+        raise OperationRefused("too_early" if task.checking.is_voted else "not_voted_on")
     if signer not in task.waiting:
-        raise Refused("nothing_to_reveal")
+        raise OperationRefused("nothing_to_reveal")
     sealed = task.answers[signer]
     answers = open_hidden(get_place(books, task, signer), sealed.hidden, sealed.seal, item.salt)
     if answers is None:
-        raise Refused("commitment_mismatch")
+        raise OperationRefused("commitment_mismatch")
     try:
         unpack(_get_terms(task), answers)
     except InvalidAnswers:
-        raise Refused("invalid_answers") from None
+        raise OperationRefused("invalid_answers") from None
     sealed.opened = answers
     books.emit(AnswersOpened(task=task.id, round=task.round, party=signer, answers=answers))
     books.hear(task, signer)
@@ -215,7 +215,9 @@ def _count(books: Books, task: Task) -> None:
     task."""
     terms = _get_terms(task)
     votes = [
-        Vote(party, compute_weight(books.reputation.score_ppm(party)), unpack(terms, said.opened))
+        WeightedVote(
+            party, compute_weight(books.reputation.score_ppm(party)), unpack(terms, said.opened)
+        )
         for party, said in sorted(task.answers.items())
         if said.opened is not None and not books.is_banned(party)
     ]
@@ -239,8 +241,8 @@ def _count(books: Books, task: Task) -> None:
 def _emit_count(
     books: Books,
     task: Task,
-    votes: list[Vote],
-    count: Count,
+    votes: list[WeightedVote],
+    count: VoteCount,
     paid: tuple[int, ...],
     moves: tuple[Move, ...],
 ) -> bytes:

@@ -13,12 +13,12 @@ from protocols.membership.machines.records import (
     sign_change,
     verify_change,
 )
-from protocols.membership.machines.roster import Roster
+from protocols.membership.machines.roster import MachineRoster
 
 
 def reinstate(
-    roster: Roster, machine: bytes, key: PrivateKey, its_records: Iterable[bytes]
-) -> Roster:
+    roster: MachineRoster, machine: bytes, key: PrivateKey, its_records: Iterable[bytes]
+) -> MachineRoster:
     """Return a roster in which the signer of `machine`'s removal is removed in its place.
 
     That signer counts as lost from that record on. Its later removals are void, and the machines
@@ -28,7 +28,7 @@ def reinstate(
     """
     group = roster.group
     lost, position = roster.removals[machine]
-    repaired = Roster(group, roster.records[:position])
+    repaired = MachineRoster(group, roster.records[:position])
     known = {*repaired.machines, *repaired.former, key.public}
     own_targets = [lost]
     other_removals = []

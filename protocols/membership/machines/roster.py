@@ -42,7 +42,7 @@ class Removal(NamedTuple):
     """The number of records before it."""
 
 
-class Roster:
+class MachineRoster:
     """A group's machines after `records`. Raises InvalidBytes."""
 
     def __init__(self, group: MachineGroup, records: Iterable[bytes] = ()) -> None:

@@ -46,20 +46,20 @@ The time in which a file waits for its turn does not count.
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendFileMessage:
     peer: bytes
     message: FileAsk | FileWant
 
 
 @dataclass(frozen=True, slots=True)
-class Write:
+class WriteFileChunk:
     """Store this verified chunk. The fetch is complete once all chunks have been written."""
 
     chunk: FileChunk
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class FileFetchFailed:
     file: FileRef
     reason: str
 
@@ -72,7 +72,7 @@ class Lied:
     file: FileRef
 
 
-Action = Send | Write | Failed | Lied
+Action = SendFileMessage | WriteFileChunk | FileFetchFailed | Lied
 
 
 @dataclass(slots=True)
@@ -193,7 +193,7 @@ class Fetches:
                 # Assume that the first source has the next chunk, before it has reported.
                 fetch.holders[peer] = 0 if fetch.holders else fetch.first_missing + 1
                 fetch.deadline_ms = max(fetch.deadline_ms, now_ms + SEARCH_MS_MAX)
-                actions.append(Send(peer, FileAsk(file)))
+                actions.append(SendFileMessage(peer, FileAsk(file)))
         return actions + self._request_chunks(now_ms)
 
     def join_group(self, file: FileRef, group: SwapGroup) -> list[Action]:
@@ -208,7 +208,7 @@ class Fetches:
             if not is_known and len(swap.held) < GROUP_MAX - 1:
                 fetch.holders[peer] = 0
                 swap.held[peer] = set()
-                actions.append(Send(peer, FileAsk(file)))
+                actions.append(SendFileMessage(peer, FileAsk(file)))
         return actions
 
     def is_co_seller(self, file: FileRef, peer: bytes) -> bool:
@@ -285,7 +285,7 @@ class Fetches:
             fetch.first_missing = fetch.have.index(0, fetch.first_missing)
         else:
             self.cancel(fetch.file)
-        return [Write(chunk), *self._request_chunks(now_ms)]
+        return [WriteFileChunk(chunk), *self._request_chunks(now_ms)]
 
     def on_unreachable(self, peer: bytes, now_ms: int) -> list[Action]:
         """Note that a peer is unreachable. Its outstanding requests go to others, and it is asked
@@ -313,7 +313,7 @@ class Fetches:
         for fetch in list(self._fetches.values()):
             if now_ms >= fetch.deadline_ms:
                 self.cancel(fetch.file)
-                actions.append(Failed(fetch.file, _explain_failure(fetch)))
+                actions.append(FileFetchFailed(fetch.file, _explain_failure(fetch)))
                 continue
             requests = (request for peers in fetch.asked.values() for request in peers.items())
             timed_out = {
@@ -328,7 +328,7 @@ class Fetches:
                 lacking = (
                     peer for peer, available in fetch.holders.items() if available < len(fetch.have)
                 )
-                actions += (Send(peer, FileAsk(fetch.file)) for peer in lacking)
+                actions += (SendFileMessage(peer, FileAsk(fetch.file)) for peer in lacking)
         return actions + self._request_chunks(now_ms)
 
     def _extend_queued_deadlines(self, peer: bytes, now_ms: int) -> None:
@@ -359,7 +359,7 @@ class Fetches:
                         break
                     fetch.asked.setdefault(index, {})[peer] = now_ms
                     flow.in_flight += 1
-                    actions.append(Send(peer, FileWant(fetch.file, index)))
+                    actions.append(SendFileMessage(peer, FileWant(fetch.file, index)))
         return actions
 
     def _suspend(self, fetch: _Fetch, peer: bytes) -> None:

@@ -8,7 +8,7 @@ WARMUP_SAMPLES = 20
 """The default forecaster is used until this many errors are recorded; earlier leads are luck."""
 
 
-class Contest:
+class ForecasterContest:
     """Tracks each forecaster's decaying sum of errors; `best` names the one to use."""
 
     def __init__(self, default: str) -> None:

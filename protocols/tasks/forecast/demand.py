@@ -6,7 +6,7 @@ It looks two intervals ahead, because it is too late to start machines for the o
 from collections import deque
 from statistics import median
 
-from protocols.tasks.forecast.contest import Contest
+from protocols.tasks.forecast.contest import ForecasterContest
 from protocols.tasks.forecast.net import Net
 
 HORIZON_INTERVALS = 2
@@ -16,7 +16,7 @@ _SPANS = (2, 5, 20)
 _DAY_MS = 86_400_000
 
 
-class Demand:
+class DemandForecaster:
     """Runs several forecasters, and sets `forecast` by the one with the least recent error."""
 
     def __init__(self, interval_ms: int) -> None:
@@ -32,7 +32,7 @@ class Demand:
         )
         """The forecasts that await their outcome, each with the net's inputs and their scale."""
         self._net = Net(inputs=6, quantile=0.5)
-        self.contest = Contest(f"the mean of {_SPANS[0]} intervals")
+        self.contest = ForecasterContest(f"the mean of {_SPANS[0]} intervals")
         self.forecast = 0.0
 
     def record(self, value: float) -> None:

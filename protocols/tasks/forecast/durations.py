@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Collection
 from math import exp, log, log2
 
-from protocols.tasks.forecast.contest import Contest
+from protocols.tasks.forecast.contest import ForecasterContest
 from protocols.tasks.forecast.net import Net
 
 KEPT = 100
@@ -26,7 +26,7 @@ class Durations:
         self._mean_log_size = 0.0
         self._recent_ms: deque[float] = deque(maxlen=KEPT)
         self._by_size: dict[int, deque[float]] = {}
-        self.contest = Contest(ALL)
+        self.contest = ForecasterContest(ALL)
         self.held = deque[bool](maxlen=OUTCOMES_MAX)
 
     def forecast(self, size: int) -> float | None:

@@ -12,7 +12,7 @@ from crdt.facts import Awarded, Fact, TaskEnded, TaskOpened, WorkCommitted
 from econode.formats.pack_format import compute_item_bytes
 from protocols.bounded import put_newest
 from protocols.pbft.clock import STALE_MS_MAX
-from protocols.tasks.forecast.demand import Demand
+from protocols.tasks.forecast.demand import DemandForecaster
 from protocols.tasks.forecast.durations import KEPT, OUTCOMES_MAX, Durations
 
 CAPABILITIES_MAX = 128
@@ -94,7 +94,7 @@ class CapabilityStats:
     own: TaskStats = field(default_factory=TaskStats)
     public: TaskStats = field(default_factory=TaskStats)
     requesters: deque[tuple[bytes, int]] = field(default_factory=lambda: deque(maxlen=KEPT))
-    demand: Demand = field(default_factory=lambda: Demand(INTERVAL_MS))
+    demand: DemandForecaster = field(default_factory=lambda: DemandForecaster(INTERVAL_MS))
     count: int = 0
 
     def choose_stats(self) -> TaskStats:
@@ -102,7 +102,7 @@ class CapabilityStats:
         return self.own if has_own else self.public
 
 
-class History:
+class TaskStatistics:
     """The statistics of the capabilities that were asked for most recently."""
 
     def __init__(self, me: bytes) -> None:
@@ -116,7 +116,7 @@ class History:
             self._interval += intervals
             for stats in self.stats.values():
                 if intervals > GAP_INTERVALS_MAX:
-                    stats.demand = Demand(INTERVAL_MS)
+                    stats.demand = DemandForecaster(INTERVAL_MS)
                     stats.count = 0
                     continue
                 for _ in range(intervals):

@@ -32,7 +32,7 @@ _LOG_BITS = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Vote:
+class WeightedVote:
     """One voter's answers; `weight_ppm` is its weight by reputation."""
 
     party: bytes
@@ -41,7 +41,7 @@ class Vote:
 
 
 @dataclass(frozen=True, slots=True)
-class Count:
+class VoteCount:
     """A tally: the winning `answers`, and `sure_ppm`, the mean share of the weight that supports
     them. `agreed_ppm` is each voter's agreement with the others, in the order of the voters' keys.
     The log records it as `AnswersCounted`.
@@ -61,7 +61,9 @@ def compute_weight(score_ppm: int) -> int:
     return PPM + score_ppm * (WEIGHT_RATIO - 1)
 
 
-def count_votes(terms: VoteTerms, votes: Sequence[Vote], *, is_bounded: bool = True) -> Count:
+def count_votes(
+    terms: VoteTerms, votes: Sequence[WeightedVote], *, is_bounded: bool = True
+) -> VoteCount:
     """Tally the `votes`, which must be of different parties.
 
     `is_bounded` is false for ledgers without the rule `bounded_agreement`.
@@ -78,11 +80,14 @@ def count_votes(terms: VoteTerms, votes: Sequence[Vote], *, is_bounded: bool = T
         for cast, winner in zip(casts, answers, strict=True)
     )
     agreed = _compute_agreed(casts, len(votes), tolerance, is_bounded)
-    return Count(answers, support_ppm // terms.questions, agreed)
+    return VoteCount(answers, support_ppm // terms.questions, agreed)
 
 
 def _choose_weights(
-    terms: VoteTerms, votes: Sequence[Vote], rows: Sequence[Sequence[Answer]], tolerance: int | None
+    terms: VoteTerms,
+    votes: Sequence[WeightedVote],
+    rows: Sequence[Sequence[Answer]],
+    tolerance: int | None,
 ) -> list[int]:
     if terms.weights == "reputation":
         return [vote.weight_ppm for vote in votes]

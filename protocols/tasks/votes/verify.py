@@ -10,14 +10,14 @@ from crdt.facts import Fact, TaskOpened
 from crdt.facts.votes import PPM, AnswersCounted, AnswersOpened
 from identity.errors import EconodeError
 from protocols.tasks.votes.answers import InvalidAnswers, unpack, write_text
-from protocols.tasks.votes.fold import WEIGHT_RATIO, Count, Vote, count_votes
+from protocols.tasks.votes.fold import WEIGHT_RATIO, VoteCount, WeightedVote, count_votes
 
 
 class InvalidCount(EconodeError):
     """A count that does not follow from the answers; the message says what is wrong."""
 
 
-def verify_count(facts: Iterable[Fact]) -> Count:
+def verify_count(facts: Iterable[Fact]) -> VoteCount:
     """Tally a task's answers again from its facts, given in log order. Raises InvalidCount if the
     committee recorded a different tally.
     """
@@ -33,7 +33,7 @@ def verify_count(facts: Iterable[Fact]) -> Count:
     raise InvalidCount("no agent's answers were counted")
 
 
-def _check(task: TaskOpened, opened: dict[bytes, bytes], counted: AnswersCounted) -> Count:
+def _check(task: TaskOpened, opened: dict[bytes, bytes], counted: AnswersCounted) -> VoteCount:
     terms = task.terms.votes
     if not terms:
         raise InvalidCount("the task's terms know no votes")
@@ -47,7 +47,7 @@ def _check(task: TaskOpened, opened: dict[bytes, bytes], counted: AnswersCounted
         raise InvalidCount("a vote weighs what no reputation gives")
     try:
         votes = [
-            Vote(seat.party, seat.weight_ppm, unpack(terms, opened[seat.party]))
+            WeightedVote(seat.party, seat.weight_ppm, unpack(terms, opened[seat.party]))
             for seat in counted.seats
         ]
     except InvalidAnswers as error:

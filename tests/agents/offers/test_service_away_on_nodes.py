@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from devnet.manifest import choose_ports
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.schemas.tasks import TaskRequest
 from tests.system.network import ROOT, Network, wait_until
 
@@ -22,8 +22,8 @@ def _serve(port):
 def test_a_service_that_comes_back_in_seconds_costs_no_round(tmp_path):
     network = Network(tmp_path, 3)
     (port,) = choose_ports(1)
-    words = Capability(name="words", kind="http", target=f"http://127.0.0.1:{port}")
-    missing = Capability(name="missing", kind="command", target=("no-such-program",))
+    words = CapabilityConfig(name="words", kind="http", target=f"http://127.0.0.1:{port}")
+    missing = CapabilityConfig(name="missing", kind="command", target=("no-such-program",))
     for node in network.nodes:
         network.configure(node, {}, [words, missing])
     service = _serve(port)

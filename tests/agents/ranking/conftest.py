@@ -5,7 +5,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 import econode
-from devnet.bench.jobs.owners import Owners
+from devnet.bench.jobs.owners import BenchOwners
 from devnet.bench.jobs.sites import Loopback
 
 BUYER, *SELLERS = NAMES = "ann", "bob", "cy", "di"
@@ -63,7 +63,7 @@ class Bazaar:
 
 @pytest.fixture(scope="module")
 def founded_bazaar(tmp_path_factory):
-    owners = Owners(tmp_path_factory.mktemp("bazaar"), NAMES, Loopback(NAMES))
+    owners = BenchOwners(tmp_path_factory.mktemp("bazaar"), NAMES, Loopback(NAMES))
     with closing(owners.lab):
         bazaar = Bazaar(owners)
         bazaar.open()

@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from protocols.agents.ranking.choice import Demand, Ranking
-from protocols.agents.ranking.records import Counts, Rating, TrackRecord
+from protocols.agents.ranking.choice import OrderDemand, SellerRanking
+from protocols.agents.ranking.records import AnswerCounts, ResultRating, TrackRecord
 from protocols.agents.ranking.reports import Hearsay
 from protocols.calls.rates import MICRO
 
@@ -46,7 +46,7 @@ class Buyer:
         authors = {author for by_author in self.reports.values() for author in by_author}
         credits = dict.fromkeys(authors, CREDITS) | {b"me": CREDITS}
         hearsay = Hearsay(self.reports, credits, self.trusted, lambda x: self.inviters.get(x, x))
-        return Ranking(self.records, hearsay)
+        return SellerRanking(self.records, hearsay)
 
     def choose(self, sellers, demand):
         prices = {key: round(seller.price * MICRO) for key, seller in sellers.items()}
@@ -54,7 +54,7 @@ class Buyer:
 
     def order(self, sellers, *, judges=True, rated_one_in=None, wrong_cost=None):
         """Buy one answer from the cheapest invited seller, and return that seller."""
-        demand = Demand(will_judge=judges, wrong_cost=wrong_cost)
+        demand = OrderDemand(will_judge=judges, wrong_cost=wrong_cost)
         choice = self.choose(sellers, demand)
         tied = [each for each in choice.invited if each.price == choice.favourite.price]
         winner = self.chance.choice(tied)
@@ -72,7 +72,9 @@ class Buyer:
     def rate(self, key, is_right, times=1):
         record = self.records.setdefault(key, TrackRecord())
         for _ in range(times):
-            rating = Rating(str(self.chance.random()), Counts(int(is_right), int(not is_right)))
+            rating = ResultRating(
+                str(self.chance.random()), AnswerCounts(int(is_right), int(not is_right))
+            )
             record.rate(rating, None, 0)
 
     def buy(self, sellers, count, **terms):

@@ -5,8 +5,8 @@ from statistics import fmean
 
 import pytest
 
-from protocols.agents.ranking.choice import Demand
-from protocols.agents.ranking.records import Counts
+from protocols.agents.ranking.choice import OrderDemand
+from protocols.agents.ranking.records import AnswerCounts
 from protocols.calls.rates import MICRO
 from tests.agents.ranking.market import Buyer, Seller
 
@@ -34,7 +34,7 @@ def make_buyers(**fields):
 
 
 def list_invited(buyer, sellers, **demand):
-    return {each.seller for each in buyer.choose(sellers, Demand(**demand)).invited}
+    return {each.seller for each in buyer.choose(sellers, OrderDemand(**demand)).invited}
 
 
 @pytest.mark.parametrize("liar_price", [6, 1, 0])
@@ -51,7 +51,7 @@ def test_without_verdicts_the_cheapest_wins_and_all_may_bid():
     buyer = Buyer()
     assert buyer.buy(make_sellers(), 50, judges=False) == {b"liar": 50}
     assert list_invited(buyer, make_sellers()) == make_sellers().keys()
-    assert not buyer.choose(make_sellers(), Demand()).is_by_records
+    assert not buyer.choose(make_sellers(), OrderDemand()).is_by_records
 
 
 @pytest.mark.parametrize(("price", "good_price"), [(0, 12), (1, 12), (0, 90), (1, 900)])
@@ -107,7 +107,7 @@ def test_rating_a_sample_is_enough():
 
 
 def test_orders_that_wait_for_their_verdicts_are_spread_over_unknown_sellers():
-    buyer, demand, given = Buyer(), Demand(will_judge=True), Counter()
+    buyer, demand, given = Buyer(), OrderDemand(will_judge=True), Counter()
     for _ in range(64):
         choice = buyer.choose(make_sellers(), demand)
         buyer.ranking.note_chosen(choice.favourite, choice, demand)
@@ -116,7 +116,7 @@ def test_orders_that_wait_for_their_verdicts_are_spread_over_unknown_sellers():
 
 
 def test_an_order_that_was_not_placed_uses_up_no_trial():
-    buyer, demand = Buyer(), Demand(will_judge=True)
+    buyer, demand = Buyer(), OrderDemand(will_judge=True)
     for _ in range(20):
         choice = buyer.choose(make_sellers(), demand)
         assert choice.favourite.seller == b"liar"
@@ -138,7 +138,7 @@ def test_a_newcomer_cannot_collect_a_huge_price_after_a_rivals_mistake():
 def test_the_only_seller_gets_the_work_whatever_its_record():
     buyer = Buyer()
     assert buyer.buy({b"liar": Seller(1, 0)}, 20) == {b"liar": 20}
-    choice = buyer.choose({b"liar": Seller(1, 0)}, Demand())
+    choice = buyer.choose({b"liar": Seller(1, 0)}, OrderDemand())
     assert (choice.reason, choice.favourite.is_bad) == ("only", True)
 
 
@@ -173,7 +173,7 @@ def test_a_later_buyer_pays_for_half_as_many_wrong_answers():
 )
 def test_a_buyer_that_never_judges_believes_only_confirmed_reports(authors, fields, is_believed):
     sellers = {b"accused": Seller(6, 1), b"good": Seller(12, 1)}
-    buyer = Buyer(reports={b"accused": dict.fromkeys(authors, Counts(0, 40))}, **fields)
+    buyer = Buyer(reports={b"accused": dict.fromkeys(authors, AnswerCounts(0, 40))}, **fields)
     assert buyer.buy(sellers, 50, judges=False) == {b"good" if is_believed else b"accused": 50}
 
 
@@ -182,7 +182,7 @@ def test_a_buyer_that_never_judges_believes_only_confirmed_reports(authors, fiel
 def test_a_slanderer_takes_at_most_a_tenth_of_an_honest_sellers_work(judges, keys):
     sellers = {b"honest": Seller(10, GOOD), b"rival": Seller(12, GOOD)}
     authors = [b"slanderer %d" % number for number in range(keys)]
-    reports = {b"honest": dict.fromkeys(authors, Counts(0, 128))}
+    reports = {b"honest": dict.fromkeys(authors, AnswerCounts(0, 128))}
     slandered = make_buyers(reports=reports, inviters=dict.fromkeys(authors, b"slanderer"))
     before = count_shares(sellers, make_buyers(), judges=judges)[b"honest"]
     assert count_shares(sellers, slandered, judges=judges)[b"honest"] >= 0.9 * before
@@ -190,7 +190,7 @@ def test_a_slanderer_takes_at_most_a_tenth_of_an_honest_sellers_work(judges, key
 
 def test_own_experience_outweighs_any_number_of_witnesses():
     sellers = {b"honest": Seller(10, 1), b"rival": Seller(12, 1)}
-    buyer = Buyer(reports={b"honest": {b"%d" % n: Counts(0, 128) for n in range(9)}})
+    buyer = Buyer(reports={b"honest": {b"%d" % n: AnswerCounts(0, 128) for n in range(9)}})
     buyer.rate(b"honest", True)
     assert buyer.buy(sellers, 50) == {b"honest": 50}
 
@@ -241,7 +241,7 @@ def test_lying_earns_less_than_honest_work(honest_profit, honest_share, changes_
 def test_a_ring_gains_nothing_by_praising_itself(honest_profit, is_one_family):
     ring = [b"ring %d" % number for number in range(9)]
     fields = {
-        "reports": {b"cheat": dict.fromkeys(ring, Counts(128, 0))},
+        "reports": {b"cheat": dict.fromkeys(ring, AnswerCounts(128, 0))},
         "inviters": dict.fromkeys(ring, b"cheat") if is_one_family else {},
     }
     assert find_best_profit(0, **fields) == find_best_profit(0) < honest_profit / 10
@@ -260,8 +260,8 @@ def test_answering_bad_input_earns_less_than_rejecting_it():
             if not is_bad:
                 profit += (price - WORK_COST) * (buyer.order(sellers) == b"cheat")
             elif answers_all:
-                is_first = buyer.choose(sellers, Demand(1, True)).favourite.seller == b"cheat"
-                if is_first or not buyer.ranking.is_bad(b"cheat", sellers, Demand(1, True)):
+                is_first = buyer.choose(sellers, OrderDemand(1, True)).favourite.seller == b"cheat"
+                if is_first or not buyer.ranking.is_bad(b"cheat", sellers, OrderDemand(1, True)):
                     buyer.rate(b"cheat", False)
                     profit += price
         return profit

@@ -13,7 +13,7 @@ import pytest
 
 import econode
 from devnet.processes import stop_all
-from econode.gateways.mcp_server import Tools
+from econode.gateways.mcp_server import McpTools
 from tests.agents.ranking.conftest import BUYER
 from tests.system.network import ROOT
 from tests.waiting import wait_until
@@ -261,7 +261,7 @@ def test_only_the_owners_ratings_reach_other_buyers_and_all_outlast_a_restart(ba
 def test_an_agent_rates_by_mcp_and_then_gets_another_answer(bazaar):
     bazaar.sell("bob", "tool", lie, 1)
     bazaar.sell("cy", "tool", bytes.upper, 6)
-    tools = Tools(lambda: bazaar.lab.connect(BUYER))
+    tools = McpTools(lambda: bazaar.lab.connect(BUYER))
 
     async def converse():
         first = await tools.delegate(None, "tool", "a")

@@ -7,10 +7,16 @@ import pytest
 from crdt.direct_reputation import HALF_LIFE_MS
 from identity import schema
 from identity.errors import InvalidBytes
-from protocols.agents.ranking.records import RATINGS_MAX, Counts, Rating, TrackRecord, count_current
+from protocols.agents.ranking.records import (
+    RATINGS_MAX,
+    AnswerCounts,
+    ResultRating,
+    TrackRecord,
+    count_current,
+)
 from protocols.agents.ranking.reports import REPORTS_MAX, Hearsay, Report, Reports, decode_reports
 
-RIGHT, WRONG = Counts(1, 0), Counts(0, 1)
+RIGHT, WRONG = AnswerCounts(1, 0), AnswerCounts(0, 1)
 
 
 @pytest.mark.parametrize(
@@ -22,7 +28,7 @@ RIGHT, WRONG = Counts(1, 0), Counts(0, 1)
         ([WRONG] * 40 + [RIGHT] * 5, (5, 0)),
         ([RIGHT] * 50 + [WRONG] * 20 + [RIGHT] * 10, (10, 0)),
         ([RIGHT, WRONG] * 30, (30, 30)),
-        ([Counts(10_000, 0)] * 100 + [Counts(1_000, 9_000)], (3, 29)),
+        ([AnswerCounts(10_000, 0)] * 100 + [AnswerCounts(1_000, 9_000)], (3, 29)),
     ],
 )
 def test_only_the_ratings_since_the_last_change_count(ratings, current):
@@ -34,7 +40,7 @@ def test_a_record_is_that_of_the_last_rating_of_each_result(seed):
     chance, record, latest = random.Random(seed), TrackRecord(), {}
     for _ in range(200):
         result, counts = str(chance.randrange(60)), chance.choice([RIGHT, WRONG])
-        record.rate(Rating(result, counts), latest.get(result), 0)
+        record.rate(ResultRating(result, counts), latest.get(result), 0)
         latest[result] = counts
     assert record.totals == tuple(map(sum, zip(*latest.values(), strict=True)))
     assert record.current == count_current(list(latest.values()))
@@ -42,8 +48,8 @@ def test_a_record_is_that_of_the_last_rating_of_each_result(seed):
 
 def test_private_ratings_are_not_published():
     record = TrackRecord()
-    record.rate(Rating("a", RIGHT), None, 0)
-    record.rate(Rating("b", WRONG, is_public=False), None, 0)
+    record.rate(ResultRating("a", RIGHT), None, 0)
+    record.rate(ResultRating("b", WRONG, is_public=False), None, 0)
     assert (record.current, record.count_public()) == ((1, 1), (1, 0))
 
 
@@ -64,8 +70,8 @@ def test_a_report_fades_even_with_a_date_in_the_future(age_ms):
 
 
 def test_a_key_without_credits_is_no_witness():
-    reports = {b"seller": {b"poor": Counts(0, 9)}}
-    for credits, heard in ((10, Counts()), (100_000, Counts(0, 9))):
+    reports = {b"seller": {b"poor": AnswerCounts(0, 9)}}
+    for credits, heard in ((10, AnswerCounts()), (100_000, AnswerCounts(0, 9))):
         hearsay = Hearsay(reports, {b"poor": credits, b"me": 2_000_000}, (), lambda key: key)
         assert hearsay.weigh(b"seller", (), can_test=True) == heard
 
@@ -73,11 +79,11 @@ def test_a_key_without_credits_is_no_witness():
 def test_private_ratings_do_not_push_out_public_ones():
     record = TrackRecord()
     for number in range(20):
-        record.rate(Rating(f"public {number}", WRONG), None, 0)
+        record.rate(ResultRating(f"public {number}", WRONG), None, 0)
     for number in range(3 * RATINGS_MAX):
-        record.rate(Rating(f"private {number}", RIGHT, is_public=False), None, 0)
+        record.rate(ResultRating(f"private {number}", RIGHT, is_public=False), None, 0)
     assert (record.count_public(), record.current) == ((0, 20), (RATINGS_MAX, 0))
     for number in range(3 * RATINGS_MAX):
-        record.rate(Rating(f"later {number}", RIGHT, is_public=number % 3 == 0), None, 0)
+        record.rate(ResultRating(f"later {number}", RIGHT, is_public=number % 3 == 0), None, 0)
         assert sum(each.is_public for each in record.ratings) <= RATINGS_MAX
         assert len(record.ratings) <= 2 * RATINGS_MAX

@@ -43,9 +43,9 @@ agent = graph.add_conditional_edges("think", tools_condition).compile()
 PYDANTIC_AI = """
 from pydantic import BaseModel
 from pydantic_ai import Agent
-class Place(BaseModel):
+class Location(BaseModel):
     city: str
-agent = Agent("openai:any", output_type=Place)
+agent = Agent("openai:any", output_type=Location)
 """
 OPENAI_AGENTS = f"""
 from agents import Agent, Runner, function_tool
@@ -61,7 +61,7 @@ AGENTS = {
     ),
     "pydantic-ai": (
         PYDANTIC_AI,
-        ("Place", "(await agent.run(question)).output"),
+        ("Location", "(await agent.run(question)).output"),
         {"city": "Paris"},
     ),
     "openai-agents": (

@@ -238,7 +238,7 @@ PARTS = st.one_of(
 
 @given(st.lists(st.tuples(st.sampled_from("ab"), st.lists(PARTS, max_size=3), st.booleans())))
 def test_a_streamed_task_gives_the_bytes_of_the_stored_one(updates):
-    streamed, polled, stored = forms.Answer(1 << 20), forms.Answer(1 << 20), {}
+    streamed, polled, stored = forms.AgentAnswer(1 << 20), forms.AgentAnswer(1 << 20), {}
     for id_, parts, append in updates:
         artifact = a2a.Artifact(artifact_id=id_, parts=parts)
         update = a2a.TaskArtifactUpdateEvent(artifact=artifact, append=append)

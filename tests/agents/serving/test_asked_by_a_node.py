@@ -6,16 +6,22 @@ from contextlib import closing
 import pytest
 import trio
 
-from econode.agents.serving import Host, RunFailed
+from econode.agents.serving import FunctionServer, RunFailed
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
-from node.agents.work.executor import Completed, Executor, Failed, Limits, Reason
+from node.agents.work.executor import (
+    CallLimits,
+    CapabilityExecutor,
+    Completed,
+    FailedRun,
+    FailureReason,
+)
 from node.home.capability import CapabilitySpec
 
 
 @pytest.fixture
 async def executor(tmp_path, nursery):
     """Without a capability or a worker to spare."""
-    executor = Executor([], Limits(), 1, tmp_path / "scratch", tmp_path)
+    executor = CapabilityExecutor([], CallLimits(), 1, tmp_path / "scratch", tmp_path)
     await nursery.start(lambda task_status: executor.run(task_status=task_status))
     return executor
 
@@ -35,17 +41,17 @@ async def test_results_and_reasons_arrive(executor):
         return data.upper() if data != b"bad" else data / 2
 
     told = []
-    with closing(Host(run, tell=told.append)) as host:
+    with closing(FunctionServer(run, tell=told.append)) as host:
         spec = lend(executor, host)
         assert await executor.execute(spec.id, b"abc", b"\xab\x12") == Completed(b"ABC")
         assert told[0].task == "ab12"
         bad, away = [await executor.execute(spec.id, data) for data in (b"bad", b"away")]
-        assert (bad.reason, bad.is_passing) == (Reason.CRASHED, False)
-        assert (away.reason, away.is_passing) == (Reason.UNREACHABLE, True)
+        assert (bad.reason, bad.is_passing) == (FailureReason.CRASHED, False)
+        assert (away.reason, away.is_passing) == (FailureReason.UNREACHABLE, True)
         executor.take_back(spec.id)
         refused = await executor.execute(spec.id, b"abc")
-        assert isinstance(refused, Failed)
-        assert refused.reason is Reason.REFUSED
+        assert isinstance(refused, FailedRun)
+        assert refused.reason is FailureReason.REFUSED
 
 
 async def test_it_gets_as_many_inputs_at_once_as_it_takes(executor):
@@ -55,7 +61,7 @@ async def test_it_gets_as_many_inputs_at_once_as_it_takes(executor):
         together.wait()
         return data
 
-    with closing(Host(run, jobs=3)) as host:
+    with closing(FunctionServer(run, jobs=3)) as host:
         spec = lend(executor, host, jobs=3)
         found = []
 
@@ -75,7 +81,7 @@ async def test_a_pack_takes_few_requests_and_each_item_keeps_its_outcome(executo
         return data.upper() if data != b"7" else data / 2
 
     told = []
-    with closing(Host(run, tell=told.append)) as host:
+    with closing(FunctionServer(run, tell=told.append)) as host:
         items = [b"%d" % number for number in range(1_000)]
         done = await executor.execute_items(lend(executor, host).id, items, b"\xab")
     expected = [(OUTPUT, item) for item in items]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from econode.agents.calling import RunFailed, attempt
-from econode.agents.functions import Prepared
+from econode.agents.functions import TaskFunction
 from econode.agents.offering import _call_until_cancelled
 from econode.agents.runs import Control
 from econode.agents.workers import Workers
@@ -31,7 +31,7 @@ def load():
             if way == "workers":
                 return stack.enter_context(closing(Workers(f"{module}:{name}", ROOT, jobs, 60))).run
             function = getattr(importlib.import_module(module), name)
-            return partial(_call_until_cancelled, Prepared(function))
+            return partial(_call_until_cancelled, TaskFunction(function))
 
         yield load
 
@@ -98,4 +98,4 @@ def test_a_cancelled_future_does_not_blame_the_input():
         future.cancel()
         await future
 
-    assert attempt(Prepared(function), b"").rejection is None
+    assert attempt(TaskFunction(function), b"").rejection is None

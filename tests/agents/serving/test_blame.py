@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 
 from econode.agents import offering
 from econode.agents.calling import classify_exit, make_rejection_code
-from econode.agents.functions import Prepared
-from econode.agents.serving import Host
+from econode.agents.functions import TaskFunction
+from econode.agents.serving import FunctionServer
 from econode.agents.workers import Workers
 from econode.errors import Error
 from node.agents.offers.commands.program import _open_services
-from node.agents.work.executor import Completed, Executor, Limits, Reason
+from node.agents.work.executor import CallLimits, CapabilityExecutor, Completed, FailureReason
 from node.agents.work.health import FAILURES_MAX
 from node.agents.work.runners import functions, sandboxed
 from node.home.capability import CapabilitySpec
@@ -39,7 +39,7 @@ CODES = dict.fromkeys(picky.WAYS) | {
     "die": "exit 7",
     "child fails": "CalledProcessError",
 }
-SMALL = Limits(memory_bytes=256 << 20)
+SMALL = CallLimits(memory_bytes=256 << 20)
 
 
 def configure(kind, target):
@@ -49,7 +49,7 @@ def configure(kind, target):
 @pytest.fixture
 def start(tmp_path, nursery):
     async def start(*specs, limits=SMALL, workers=1):
-        executor = Executor(specs, limits, workers, tmp_path / "scratch", HERE)
+        executor = CapabilityExecutor(specs, limits, workers, tmp_path / "scratch", HERE)
         await nursery.start(lambda task_status: executor.run(task_status=task_status))
         return executor
 
@@ -64,18 +64,18 @@ def stack():
 
 def host_function(stack, name, limits=None):
     workers = stack.enter_context(closing(Workers(f"picky:{name}", HERE, 1, 60, limits)))
-    return stack.enter_context(closing(Host(workers.run)))
+    return stack.enter_context(closing(FunctionServer(workers.run)))
 
 
 def host_thread(stack, function):
     return stack.enter_context(
-        closing(Host(partial(offering._call_until_cancelled, Prepared(function))))
+        closing(FunctionServer(partial(offering._call_until_cancelled, TaskFunction(function))))
     )
 
 
 def host_command(stack, command):
     program = _open_services(stack, "command", [command], 1, SMALL)
-    return stack.enter_context(closing(Host(program.run)))
+    return stack.enter_context(closing(FunctionServer(program.run)))
 
 
 @pytest.mark.parametrize("way", ["config", "serve", "offered"])
@@ -140,7 +140,7 @@ async def test_a_service_rejects_with_four_statuses(start, stack, way):
     executor = await start(spec)
     if way == "serve":
         program = _open_services(stack, "http", [spec.target], 1, SMALL)
-        spec = lend(executor, stack.enter_context(closing(Host(program.run))))
+        spec = lend(executor, stack.enter_context(closing(FunctionServer(program.run))))
     for status in (400, 401, 404, 413, 415, 422, 429, 500, 503):
         failed = await executor.execute(spec.id, b"%d" % status)
         is_rejected = status in (400, 413, 415, 422)
@@ -151,8 +151,8 @@ async def test_a_service_rejects_with_four_statuses(start, stack, way):
 async def test_an_exception_of_a_sandboxs_host_is_no_rejection(start, monkeypatch):
     monkeypatch.setattr(sandboxed, "FUELLED", {"picky:picky"})
     spec = configure("python", "picky:picky")
-    failed = await (await start(spec, limits=Limits())).execute(spec.id, b"key")
-    assert (failed.reason, failed.rejection) == (Reason.CRASHED, None)
+    failed = await (await start(spec, limits=CallLimits())).execute(spec.id, b"key")
+    assert (failed.reason, failed.rejection) == (FailureReason.CRASHED, None)
 
 
 @given(st.text(), st.integers() | st.none(), st.text())
@@ -169,7 +169,7 @@ def test_a_code_is_always_a_name(name, code, errors):
 @pytest.mark.parametrize("data", [b"key", b"too much output"])
 async def test_a_buyer_cannot_take_a_capability_off_the_market(start, data):
     spec = configure("python", "picky:picky")
-    executor = await start(spec, limits=Limits(output_bytes_max=8))
+    executor = await start(spec, limits=CallLimits(output_bytes_max=8))
     for _ in range(FAILURES_MAX + 1):
         assert not isinstance(await executor.execute(spec.id, data), Completed)
     assert executor.health.can_run(spec.id)
@@ -200,7 +200,7 @@ async def test_a_thread_that_runs_past_its_own_limit_is_interrupted(start, stack
 
     executor, host = await start(), host_thread(stack, spin)
     spec = lend(executor, host)
-    executor.lend(spec, 1, Limits(wall_s=0.3, input_bytes_max=5))
+    executor.lend(spec, 1, CallLimits(wall_s=0.3, input_bytes_max=5))
     assert (await executor.execute(spec.id, b"spin")).limit == "wall_s"
     assert (await executor.execute(spec.id, b"larger")).limit == "input_bytes_max"
     executor.lend(spec, 1)

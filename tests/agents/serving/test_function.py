@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from econode.agents import serving
-from econode.agents.functions import Prepared
-from econode.agents.serving import CannotServe, Host, RunFailed, load
+from econode.agents.functions import TaskFunction
+from econode.agents.serving import CannotServe, FunctionServer, RunFailed, load
 from econode.agents.workers import Workers
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -44,7 +44,7 @@ def meet(data):
 
 
 def call(function, data):
-    return Prepared(function)(data)
+    return TaskFunction(function)(data)
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def test_a_function_gets_text_if_it_says_so_and_bytes_otherwise(folder):
     assert call(shout, "für".encode()) == "FÜR!".encode()
     assert (
         serving.name_capability(shout),
-        serving.read_specification(shout, Prepared(shout).contract),
+        serving.read_specification(shout, TaskFunction(shout).contract),
     ) == (
         "shout",
         "Says it louder.",
@@ -147,7 +147,7 @@ def host():
             raise RunFailed("unreachable", "gone", is_passing=True)
         return data.upper() if data != b"bad" else data / 2
 
-    host = Host(run, lambda _: b"50", tell=told.append)
+    host = FunctionServer(run, lambda _: b"50", tell=told.append)
     host.told = told
     host.start()
     with closing(host):
@@ -167,7 +167,7 @@ def test_only_the_node_is_answered(host):
 
 
 def test_a_host_that_never_started_can_be_closed():
-    Host(bytes.upper).close()
+    FunctionServer(bytes.upper).close()
 
 
 def test_requests_are_bounded_and_failures_told(host, monkeypatch):

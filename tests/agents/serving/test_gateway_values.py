@@ -10,7 +10,7 @@ from hypothesis import example, given
 from pydantic import TypeAdapter
 
 from econode.formats.json_values import MARK, decode_value
-from econode.gateways.a2a_forms import Order, make_artifact, make_card, read_order
+from econode.gateways.a2a_forms import A2aOrder, make_artifact, make_card, read_order
 from econode.gateways.json_limits import DEPTH_MAX, read_specification, read_value
 from tests.agents.serving.json_strategies import VALUES
 
@@ -21,7 +21,7 @@ def nest(depth):
 
 def read_input(*parts):
     message = {"messageId": "1", "role": "ROLE_USER", "parts": list(parts)}
-    return read_order(ParseDict(message, a2a.Message()), Order(capability="x"))[1]
+    return read_order(ParseDict(message, a2a.Message()), A2aOrder(capability="x"))[1]
 
 
 def transmit(message):

@@ -15,7 +15,7 @@ from node.agents.offers.commands.program import _open_services, try_program
 from node.agents.offers.commands.serve import SAMPLE
 from node.agents.offers.commands.service_trial import try_route
 from node.agents.work.context import RunContext
-from node.agents.work.executor import Completed, Executor, Limits
+from node.agents.work.executor import CallLimits, CapabilityExecutor, Completed
 from node.agents.work.openapi_bodies import find_body_format
 from node.agents.work.service_errors import find_protocol_error, read_invalid_fields
 from node.home.capability import CapabilitySpec
@@ -105,7 +105,7 @@ def configure(base, tmp_path, nursery):
 
     async def configure(path):
         spec = CapabilitySpec("service", "1", "http", base + path)
-        executor = Executor([spec], Limits(), 1, tmp_path / "scratch")
+        executor = CapabilityExecutor([spec], CallLimits(), 1, tmp_path / "scratch")
         await nursery.start(executor.run)
         return lambda data, **options: executor.execute(spec.id, data, **options)
 
@@ -117,7 +117,7 @@ def serve(base):
     with ExitStack() as stack:
 
         def serve(path, sample=SAMPLE):
-            program = _open_services(stack, "http", [base + path], 1, Limits())
+            program = _open_services(stack, "http", [base + path], 1, CallLimits())
             return try_route(program, program.route, sample, sample is SAMPLE)
 
         yield serve

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from econode.errors import Refused
-from econode.gateways.mcp_calls import Call
+from econode.gateways.mcp_calls import DelegatedCall
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ async def test_only_a_definite_refusal_gives_a_new_key(status, type_, keys):
         used.add(key)
         raise Refused(status, type_, "no", "", "")
 
-    call, used = Call(), set()
+    call, used = DelegatedCall(), set()
     for _ in range(2):
         with pytest.raises(Refused):
             await call.open(SimpleNamespace(submit=submit), "echo", "text")

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from econode.agents.worker_failures import Ended, make_exit_failure, parse_exit_report
-from node.agents.work.limits import Limits
+from econode.agents.worker_failures import ChildExit, make_exit_failure, parse_exit_report
+from node.agents.work.limits import CallLimits
 
 SUPERVISOR = """
 import json, resource, sys
@@ -31,10 +31,10 @@ def supervise(code):
 
 
 def test_a_small_command_runs():
-    assert supervise("pass") == Ended(0)
+    assert supervise("pass") == ChildExit(0)
 
 
 @pytest.mark.skipif(not os.path.exists("/bin/ps"), reason="this system lacks the program ps")
 def test_a_child_that_outgrows_the_limit_ends_the_run():
     ended = supervise("import os, signal; data = os.fork() or b'x' * 10**8; signal.pause()")
-    assert make_exit_failure(ended, "", Limits()).limit == "memory_bytes"
+    assert make_exit_failure(ended, "", CallLimits()).limit == "memory_bytes"

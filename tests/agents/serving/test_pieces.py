@@ -2,7 +2,7 @@
 
 from queue import SimpleQueue
 
-from econode.agents.functions import Prepared
+from econode.agents.functions import TaskFunction
 from econode.agents.runs import Control
 
 
@@ -10,7 +10,7 @@ def run(function, emit):
     control = Control()
     control.emit = emit
     with control.as_current():
-        return Prepared(function)(b"")
+        return TaskFunction(function)(b"")
 
 
 def test_many_small_pieces_go_together():

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 
 import econode
 from econode.agents.calling import RunFailed, attempt
-from econode.agents.functions import Prepared
+from econode.agents.functions import TaskFunction
 from econode.agents.serving import read_specification
 from econode.formats.json_values import MARK, decode_value, encode_value
 from econode.formats.schema_line import PREFIX, Specified, split_specification
@@ -49,12 +49,12 @@ def annotate(function, **annotations):
 
 
 def buy(function, value):
-    outcome = attempt(Prepared(function), read_input(value))
+    outcome = attempt(TaskFunction(function), read_input(value))
     return outcome if isinstance(outcome, RunFailed) else ValueBytes(outcome)
 
 
 def specify(function):
-    return split_specification(read_specification(function, Prepared(function).contract))
+    return split_specification(read_specification(function, TaskFunction(function).contract))
 
 
 def is_marked_text(value):
@@ -66,7 +66,7 @@ def test_values_of_random_types_arrive_equal_there_and_back(seed):
     rng = random.Random(seed)
     for _ in range(40):
         (kind, draw), seen = draw_type(rng), []
-        run = Prepared(make_echo(kind, seen))
+        run = TaskFunction(make_echo(kind, seen))
         for value in (draw(rng) for _ in range(5)):
             if not is_marked_text(value):  # it stands for the value in it, as a result does
                 result = ValueBytes(run(read_input(value)))

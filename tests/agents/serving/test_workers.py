@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from econode.agents.calling import RunFailed, attempt
-from econode.agents.functions import Prepared
+from econode.agents.functions import TaskFunction
 from econode.agents.runs import Control
 from econode.agents.serving import CannotServe, load
 from econode.agents.workers import Workers
@@ -60,7 +60,7 @@ def observe(run, text):
 
 
 def test_calls_end_as_in_this_process(workers, tmp_path):
-    here = Prepared(load("evaluating:run", tmp_path))
+    here = TaskFunction(load("evaluating:run", tmp_path))
     for text in CALLS:
         assert observe(workers.run, text) == observe(here, text), text[:60]
 

@@ -13,11 +13,12 @@ INPUTS = [b"a\nb\n", b"", b"a\r\nb\rc"]
 PROGRAM = f"""
 import os, pathlib, trio
 from node.home.capability import CapabilitySpec
-from node.agents.work.executor import Executor, Limits
+from node.agents.work.executor import CapabilityExecutor, CallLimits
 
 async def main():
     spec = CapabilitySpec("tac", "1", "command", ("tac",))
-    executor = Executor([spec], Limits(output_bytes_max=9), 1, pathlib.Path("scratch"))
+    limits = CallLimits(output_bytes_max=9)
+    executor = CapabilityExecutor([spec], limits, 1, pathlib.Path("scratch"))
     os.environ["PATH"] = ""  # so that the real one cannot answer
     async with trio.open_nursery() as nursery:
         await nursery.start(executor.run)

@@ -12,13 +12,20 @@ import pytest
 import trio
 
 from node import file_stats
-from node.agents.work.executor import Completed, Executor, ExecutorClosed, Failed, Limits, Reason
+from node.agents.work.executor import (
+    CallLimits,
+    CapabilityExecutor,
+    Completed,
+    ExecutorClosed,
+    FailedRun,
+    FailureReason,
+)
 from node.home.capability import CapabilitySpec, InvalidCapability
 from tests.waiting import until
 
 HERE = Path(__file__).parent
 PROJECT = HERE.parent.parent
-LIMITS = Limits(wall_s=30.0, cpu_s=20, memory_bytes=256 << 20, output_bytes_max=1 << 20)
+LIMITS = CallLimits(wall_s=30.0, cpu_s=20, memory_bytes=256 << 20, output_bytes_max=1 << 20)
 
 
 def python(function: str) -> CapabilitySpec:
@@ -31,9 +38,9 @@ def command(*argv: str) -> CapabilitySpec:
 
 @asynccontextmanager
 async def running(
-    scratch: Path, *specs: CapabilitySpec, limits: Limits = LIMITS, workers: int = 1
-) -> AsyncIterator[Executor]:
-    executor = Executor(specs, limits, workers, scratch, folder=HERE)
+    scratch: Path, *specs: CapabilitySpec, limits: CallLimits = LIMITS, workers: int = 1
+) -> AsyncIterator[CapabilityExecutor]:
+    executor = CapabilityExecutor(specs, limits, workers, scratch, folder=HERE)
     async with trio.open_nursery() as nursery:
         await nursery.start(lambda task_status: executor.run(task_status=task_status))
         yield executor
@@ -77,26 +84,26 @@ async def test_default_capability_runs_in_a_worker(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("function", "reason", "detail"),
     [
-        ("raises", Reason.CRASHED, "ValueError: no [31m luck xxx"),
-        ("exits_politely", Reason.CRASHED, "SystemExit: 3"),
-        ("returns_number", Reason.CRASHED, "expected bytes or str, got int"),
-        ("exits", Reason.CRASHED, "exit code 7"),
-        ("segfaults", Reason.CRASHED, "SIGSEGV"),
-        ("floods_output", Reason.OUTPUT, "2097152"),
-        ("eats_memory", Reason.MEMORY, "out of memory"),
-        ("leaves_child", Reason.CRASHED, "child process"),
-        ("absent", Reason.UNREACHABLE, "AttributeError"),
-        ("fills_disk", Reason.CRASHED, "File too large"),
+        ("raises", FailureReason.CRASHED, "ValueError: no [31m luck xxx"),
+        ("exits_politely", FailureReason.CRASHED, "SystemExit: 3"),
+        ("returns_number", FailureReason.CRASHED, "expected bytes or str, got int"),
+        ("exits", FailureReason.CRASHED, "exit code 7"),
+        ("segfaults", FailureReason.CRASHED, "SIGSEGV"),
+        ("floods_output", FailureReason.OUTPUT, "2097152"),
+        ("eats_memory", FailureReason.MEMORY, "out of memory"),
+        ("leaves_child", FailureReason.CRASHED, "child process"),
+        ("absent", FailureReason.UNREACHABLE, "AttributeError"),
+        ("fills_disk", FailureReason.CRASHED, "File too large"),
     ],
 )
 async def test_failures_are_outcomes_and_the_next_call_works(
-    tmp_path: Path, function: str, reason: Reason, detail: str
+    tmp_path: Path, function: str, reason: FailureReason, detail: str
 ) -> None:
     bad, upper = python(function), python("upper")
-    limits = Limits(wall_s=30, cpu_s=20, memory_bytes=256 << 20, file_bytes_max=1 << 20)
+    limits = CallLimits(wall_s=30, cpu_s=20, memory_bytes=256 << 20, file_bytes_max=1 << 20)
     async with running(tmp_path, bad, upper, limits=limits) as executor:
         outcome = await executor.execute(bad.id, b"")
-        assert isinstance(outcome, Failed)
+        assert isinstance(outcome, FailedRun)
         assert outcome.reason is reason
         assert detail in outcome.detail
         assert len(outcome.detail) <= 1024
@@ -107,9 +114,11 @@ async def test_failures_are_outcomes_and_the_next_call_works(
 async def test_a_hanging_call_is_killed_with_its_daemon(tmp_path: Path) -> None:
     bad, upper = python("daemonises_then_hangs"), python("upper")
     notes = tmp_path / "pids"
-    async with running(tmp_path / "scratch", bad, upper, limits=Limits(wall_s=1.0)) as executor:
+    async with running(tmp_path / "scratch", bad, upper, limits=CallLimits(wall_s=1.0)) as executor:
         outcome = await executor.execute(bad.id, str(notes).encode())
-        assert outcome == Failed(Reason.TIMEOUT, "the program ran too long (limit wall_s = 1)")
+        assert outcome == FailedRun(
+            FailureReason.TIMEOUT, "the program ran too long (limit wall_s = 1)"
+        )
         assert len(pids(notes)) == 2
         assert all(gone(pid) for pid in pids(notes))
         assert await executor.execute(upper.id, b"next") == Completed(b"NEXT")
@@ -128,16 +137,16 @@ async def test_a_call_that_kills_its_supervisor_ends_with_it(tmp_path: Path) -> 
     bad, upper = python("kills_its_supervisor"), python("upper")
     async with running(tmp_path, bad, upper) as executor:
         outcome = await executor.execute(bad.id, b"")
-        assert outcome == Failed(Reason.CRASHED, "the worker was killed")
+        assert outcome == FailedRun(FailureReason.CRASHED, "the worker was killed")
         assert await executor.execute(upper.id, b"next") == Completed(b"NEXT")
 
 
 async def test_cpu_time_is_bounded_and_fresh_for_each_call(tmp_path: Path) -> None:
     burns, upper = python("burns"), python("upper")
-    async with running(tmp_path, burns, upper, limits=Limits(cpu_s=1)) as executor:
+    async with running(tmp_path, burns, upper, limits=CallLimits(cpu_s=1)) as executor:
         outcome = await executor.execute(burns.id, b"")
-        assert outcome == Failed(
-            Reason.TIMEOUT, "the program used too much CPU time (limit cpu_s = 1)"
+        assert outcome == FailedRun(
+            FailureReason.TIMEOUT, "the program used too much CPU time (limit cpu_s = 1)"
         )
         assert await executor.execute(upper.id, b"next") == Completed(b"NEXT")
 
@@ -179,7 +188,7 @@ async def test_cancelling_a_call_kills_it(tmp_path: Path) -> None:
 async def test_stopping_the_executor_kills_running_calls(tmp_path: Path) -> None:
     bad = python("daemonises_then_hangs")
     notes = tmp_path / "pids"
-    executor = Executor([bad], LIMITS, 1, tmp_path / "scratch", folder=HERE)
+    executor = CapabilityExecutor([bad], LIMITS, 1, tmp_path / "scratch", folder=HERE)
 
     async def call() -> None:
         with pytest.raises(ExecutorClosed):
@@ -199,11 +208,12 @@ NODE = """
 import sys, trio
 from pathlib import Path
 from node.home.capability import CapabilitySpec
-from node.agents.work.executor import Executor, Limits
+from node.agents.work.executor import CapabilityExecutor, CallLimits
 async def main():
     python = CapabilitySpec("a", "1", "python", "misbehaving:daemonises_then_hangs")
     shell = CapabilitySpec("b", "1", "command", ("sh", "-c", "echo $$ >> $(cat); sleep 1000"))
-    executor = Executor([python, shell], Limits(), 2, Path(sys.argv[1]), folder=Path(sys.argv[2]))
+    scratch, folder = map(Path, sys.argv[1:3])
+    executor = CapabilityExecutor([python, shell], CallLimits(), 2, scratch, folder=folder)
     async with trio.open_nursery() as nursery:
         await nursery.start(lambda task_status: executor.run(task_status=task_status))
         for spec in (python, shell):
@@ -253,18 +263,23 @@ async def test_calls_run_side_by_side_up_to_the_number_of_workers(tmp_path: Path
         (("sh", "-c", "cat {folder}/misbehaving.py | head -c 3"), Completed(b'"""')),
         (
             ("sh", "-c", "echo why >&2; exit 3"),
-            Failed(Reason.CRASHED, "exit code 3: why", rejection="exit 3"),
+            FailedRun(FailureReason.CRASHED, "exit code 3: why", rejection="exit 3"),
         ),
-        (("sh", "-c", "kill -9 $$"), Failed(Reason.CRASHED, "killed by SIGKILL")),
+        (("sh", "-c", "kill -9 $$"), FailedRun(FailureReason.CRASHED, "killed by SIGKILL")),
         (
             ("yes",),
-            Failed(Reason.OUTPUT, "the result is too large (limit output_bytes_max = 1048576)"),
+            FailedRun(
+                FailureReason.OUTPUT, "the result is too large (limit output_bytes_max = 1048576)"
+            ),
         ),
-        (("no-such-program",), Failed(Reason.UNREACHABLE, "no program no-such-program")),
-        (("sh", "-c", "sleep 1000 &"), Failed(Reason.CRASHED, "left a child process running")),
+        (("no-such-program",), FailedRun(FailureReason.UNREACHABLE, "no program no-such-program")),
+        (
+            ("sh", "-c", "sleep 1000 &"),
+            FailedRun(FailureReason.CRASHED, "left a child process running"),
+        ),
         (
             ("sh", "-c", "setsid sleep 1000 >&- 2>&- &"),
-            Failed(Reason.CRASHED, "left a child process running"),
+            FailedRun(FailureReason.CRASHED, "left a child process running"),
         ),
     ],
 )
@@ -276,27 +291,29 @@ async def test_commands(tmp_path: Path, argv: tuple[str, ...], expected: object)
 
 
 async def test_a_command_is_bound_in_time_cpu_and_memory(tmp_path: Path) -> None:
-    limits = Limits(wall_s=1.0, cpu_s=20, memory_bytes=256 << 20)
+    limits = CallLimits(wall_s=1.0, cpu_s=20, memory_bytes=256 << 20)
     sleeps = command("sleep", "1000")
     async with running(tmp_path, sleeps, limits=limits) as executor:
         outcome = await executor.execute(sleeps.id, b"")
-        assert outcome == Failed(Reason.TIMEOUT, "the program ran too long (limit wall_s = 1)")
+        assert outcome == FailedRun(
+            FailureReason.TIMEOUT, "the program ran too long (limit wall_s = 1)"
+        )
     eats = command(sys.executable, "-c", "bytearray(1 << 30)")
     async with running(tmp_path, eats) as executor:
         outcome = await executor.execute(eats.id, b"")
-        assert isinstance(outcome, Failed)
+        assert isinstance(outcome, FailedRun)
         assert "MemoryError" in outcome.detail
     burns = command(sys.executable, "-c", "while True: pass")
-    async with running(tmp_path, burns, limits=Limits(cpu_s=1)) as executor:
+    async with running(tmp_path, burns, limits=CallLimits(cpu_s=1)) as executor:
         outcome = await executor.execute(burns.id, b"")
-        assert outcome == Failed(
-            Reason.TIMEOUT, "the program used too much CPU time (limit cpu_s = 1)"
+        assert outcome == FailedRun(
+            FailureReason.TIMEOUT, "the program used too much CPU time (limit cpu_s = 1)"
         )
 
 
 async def test_large_input_and_output_flow_through_a_command(tmp_path: Path) -> None:
     spec, data = command("cat"), os.urandom(5 << 20)
-    async with running(tmp_path, spec, limits=Limits(output_bytes_max=5 << 20)) as executor:
+    async with running(tmp_path, spec, limits=CallLimits(output_bytes_max=5 << 20)) as executor:
         assert await executor.execute(spec.id, data) == Completed(data)
 
 
@@ -315,8 +332,8 @@ async def test_the_example_service_is_a_capability(tmp_path: Path) -> None:
             service.kill()
             await service.wait()
             outcome = await executor.execute(spec.id, b"one")
-            assert isinstance(outcome, Failed)
-            assert outcome.reason is Reason.UNREACHABLE
+            assert isinstance(outcome, FailedRun)
+            assert outcome.reason is FailureReason.UNREACHABLE
     finally:
         service.kill()
         await service.wait()
@@ -326,16 +343,19 @@ async def test_the_example_service_is_a_capability(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
-        (b"HTTP/1.1 500 Oh\r\ncontent-length: 0\r\n\r\n", Reason.REFUSED),
-        (b"HTTP/1.1 302 Go\r\nlocation: http://x/\r\ncontent-length: 0\r\n\r\n", Reason.REFUSED),
-        (b"HTTP/1.1 200 OK\r\n\r\n" + b"x" * (2 << 20), Reason.OUTPUT),
-        (b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nx", Reason.UNREACHABLE),
-        (b"nonsense\r\n\r\n", Reason.UNREACHABLE),
-        (None, Reason.TIMEOUT),
+        (b"HTTP/1.1 500 Oh\r\ncontent-length: 0\r\n\r\n", FailureReason.REFUSED),
+        (
+            b"HTTP/1.1 302 Go\r\nlocation: http://x/\r\ncontent-length: 0\r\n\r\n",
+            FailureReason.REFUSED,
+        ),
+        (b"HTTP/1.1 200 OK\r\n\r\n" + b"x" * (2 << 20), FailureReason.OUTPUT),
+        (b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nx", FailureReason.UNREACHABLE),
+        (b"nonsense\r\n\r\n", FailureReason.UNREACHABLE),
+        (None, FailureReason.TIMEOUT),
     ],
 )
 async def test_a_service_that_misbehaves(
-    tmp_path: Path, answer: bytes | None, reason: Reason
+    tmp_path: Path, answer: bytes | None, reason: FailureReason
 ) -> None:
     async def serve(stream: trio.SocketStream) -> None:
         async with stream:
@@ -356,21 +376,21 @@ async def test_a_service_that_misbehaves(
         )
         port = listener.socket.getsockname()[1]
         spec = CapabilitySpec("svc", "1", "http", f"http://127.0.0.1:{port}/")
-        async with running(tmp_path, spec, limits=Limits(wall_s=2.0)) as executor:
+        async with running(tmp_path, spec, limits=CallLimits(wall_s=2.0)) as executor:
             outcome = await executor.execute(spec.id, b"x")
-        assert isinstance(outcome, Failed)
+        assert isinstance(outcome, FailedRun)
         assert outcome.reason is reason
         nursery.cancel_scope.cancel()
 
 
 async def test_what_is_refused_before_anything_runs(tmp_path: Path) -> None:
     spec = python("upper")
-    async with running(tmp_path, spec, limits=Limits(input_bytes_max=3)) as executor:
+    async with running(tmp_path, spec, limits=CallLimits(input_bytes_max=3)) as executor:
         unknown = await executor.execute(bytes(32), b"")
         large = await executor.execute(spec.id, b"four")
-    assert isinstance(unknown, Failed)
-    assert isinstance(large, Failed)
-    assert unknown.reason is large.reason is Reason.REFUSED
+    assert isinstance(unknown, FailedRun)
+    assert isinstance(large, FailedRun)
+    assert unknown.reason is large.reason is FailureReason.REFUSED
 
 
 def test_the_id_is_what_is_promised_and_not_how_it_runs() -> None:
@@ -401,9 +421,9 @@ def test_the_id_is_what_is_promised_and_not_how_it_runs() -> None:
         lambda: CapabilitySpec("words", "1", "http", "http://host:99999/"),
         lambda: CapabilitySpec("words", "1", "python", "m:f", "trusted"),
         lambda: CapabilitySpec("words", "1", "shell", "ls"),  # type: ignore[arg-type]
-        lambda: Limits(wall_s=0),
-        lambda: Executor([], Limits(), 0, Path()),
-        lambda: Executor([python("upper"), python("upper")], Limits(), 1, Path()),
+        lambda: CallLimits(wall_s=0),
+        lambda: CapabilityExecutor([], CallLimits(), 0, Path()),
+        lambda: CapabilityExecutor([python("upper"), python("upper")], CallLimits(), 1, Path()),
     ],
 )
 def test_a_wrong_description_is_refused(make: Callable[[], object]) -> None:

@@ -6,14 +6,14 @@ import sys
 import pytest
 
 from node.agents.work import health as capability_health
-from node.agents.work.executor import Executor, Failed, Limits, Reason
-from node.agents.work.health import FAILURES_MAX, PASSING_MAX, Health
+from node.agents.work.executor import CallLimits, CapabilityExecutor, FailedRun, FailureReason
+from node.agents.work.health import FAILURES_MAX, PASSING_MAX, CapabilityHealth
 from node.home.capability import CapabilitySpec
 from node.machine.programs import find_fault, find_flaw
 from tests.waiting import until
 
-AWAY = Failed(Reason.UNREACHABLE, "away", is_passing=True)
-BAD_INPUT = Failed(Reason.CRASHED, "bad input")
+AWAY = FailedRun(FailureReason.UNREACHABLE, "away", is_passing=True)
+BAD_INPUT = FailedRun(FailureReason.CRASHED, "bad input")
 
 
 def _make(kind, target):
@@ -90,7 +90,7 @@ async def test_a_program_that_goes_is_offered_again_when_it_is_back(tmp_path, mo
     program.write_text("#!/bin/sh\ncat\n")
     program.chmod(0o700)
     spec = _make("command", ("./own",))
-    executor = Executor([spec], Limits(), 1, tmp_path / "scratch", tmp_path)
+    executor = CapabilityExecutor([spec], CallLimits(), 1, tmp_path / "scratch", tmp_path)
     health, changes = executor.health, []
     health.on_change.append(lambda: changes.append(health.can_run(spec.id)))
     await nursery.start(lambda task_status: executor.run(task_status=task_status))
@@ -112,7 +112,7 @@ async def test_a_service_is_offered_while_somebody_listens(tmp_path, monkeypatch
     with socket.socket() as server:
         server.bind(("127.0.0.1", 0))
         spec = _make("http", f"http://127.0.0.1:{server.getsockname()[1]}/run")
-        health = Health([spec], tmp_path)
+        health = CapabilityHealth([spec], tmp_path)
         nursery.start_soon(health.run)
         await until(lambda: "cannot be reached" in "".join(health.list_alarms()))
         server.listen()
@@ -127,20 +127,20 @@ async def test_a_service_is_offered_while_somebody_listens(tmp_path, monkeypatch
 
 async def test_a_name_of_no_host_is_told_and_ends_nothing(tmp_path, nursery):
     spec = _make("http", "http://a..b/run")
-    executor = Executor([spec], Limits(), 1, tmp_path / "scratch", tmp_path)
+    executor = CapabilityExecutor([spec], CallLimits(), 1, tmp_path / "scratch", tmp_path)
     await nursery.start(lambda task_status: executor.run(task_status=task_status))
     await until(lambda: "cannot be reached" in "".join(executor.health.list_alarms()))
-    assert (await executor.execute(spec.id, b"")).reason is Reason.UNREACHABLE
+    assert (await executor.execute(spec.id, b"")).reason is FailureReason.UNREACHABLE
 
 
 async def test_what_was_never_there_is_not_offered_at_all(tmp_path):
     spec = _make("command", ("no-such-program",))
-    assert not Health([spec], tmp_path).is_offered(spec.id)
+    assert not CapabilityHealth([spec], tmp_path).is_offered(spec.id)
 
 
 async def test_bad_inputs_alone_stop_nobody_for_long(tmp_path):
     spec = _make("command", ("cat",))
-    health = Health([spec], tmp_path)
+    health = CapabilityHealth([spec], tmp_path)
     for _ in range(FAILURES_MAX - 1):
         health.note(spec.id, BAD_INPUT)
     assert health.can_run(spec.id)

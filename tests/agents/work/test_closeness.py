@@ -11,7 +11,7 @@ from econode import values
 from econode.formats.file_list import NamedFile, encode_with_files
 from node.agents.work.closeness import find_difference
 from node.home.capability import InvalidCapability, make_spec
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.text.tolerances import encode_tolerance
 
 FILE = NamedFile(bytes(32), 1, "a")
@@ -75,7 +75,7 @@ def test_sets_of_items_survive_their_encoding(numbers):
 
 def test_a_tolerance_makes_a_capability_judged_and_changes_its_id():
     def make(**more):
-        return make_spec(Capability(name="f", kind="python", target="a:b", **more))
+        return make_spec(CapabilityConfig(name="f", kind="python", target="a:b", **more))
 
     assert make(tolerance=1e-9) == make(tolerance=1e-9, verification="judged")
     specs = [make(verification="judged"), make(tolerance=0), make(tolerance=1e-9)]

@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from node.agents.work.executor import Executor, Failed, Limits, Reason
+from node.agents.work.executor import CallLimits, CapabilityExecutor, FailedRun, FailureReason
 from node.extras.hooks.post import NotTaken, Post
 from node.home.capability import CapabilitySpec
-from node.schemas.events import LogEvent, Start
+from node.schemas.events import LogEvent, StreamStart
 from node.schemas.log import Gap
 
 
@@ -60,12 +60,14 @@ async def test_a_service_with_a_strange_certificate_gets_no_data(tmp_path, stran
     async with trio.open_nursery() as nursery:
         spec = CapabilitySpec("a", "1", "http", f"{scheme}://localhost:{port}/")
         plain = CapabilitySpec("b", "1", "http", "http://localhost:1/")
-        executor = Executor([plain, spec], Limits(), 1, tmp_path / "scratch", tmp_path)
+        executor = CapabilityExecutor(
+            [plain, spec], CallLimits(), 1, tmp_path / "scratch", tmp_path
+        )
         await nursery.start(lambda task_status: executor.run(task_status=task_status))
         outcome = await executor.execute(spec.id, b"secret")
         nursery.cancel_scope.cancel()
-    assert isinstance(outcome, Failed)
-    assert outcome.reason is Reason.UNREACHABLE
+    assert isinstance(outcome, FailedRun)
+    assert outcome.reason is FailureReason.UNREACHABLE
     assert "certificate" in outcome.detail
     assert received == []
 
@@ -73,7 +75,7 @@ async def test_a_service_with_a_strange_certificate_gets_no_data(tmp_path, stran
 @pytest.mark.parametrize("scheme", ["https", "HTTPS"])
 async def test_a_hook_with_a_strange_certificate_gets_no_event(stranger, scheme):
     port, received = stranger
-    event = LogEvent("entry", "1", Gap(start=1, end=2), Start(2))
+    event = LogEvent("entry", "1", Gap(start=1, end=2), StreamStart(2))
     async with Post(f"{scheme}://localhost:{port}/", b"secret") as post:
         with pytest.raises(NotTaken, match="certificate"):
             await post.send(event, "1")
@@ -82,7 +84,7 @@ async def test_a_hook_with_a_strange_certificate_gets_no_event(stranger, scheme)
 
 async def test_a_hook_trusts_the_authority_that_the_owner_names(stranger, tmp_path, monkeypatch):
     port, received = stranger
-    event = LogEvent("entry", "1", Gap(start=1, end=2), Start(2))
+    event = LogEvent("entry", "1", Gap(start=1, end=2), StreamStart(2))
     for file, said, count in (
         ("absent.pem", "absent.pem cannot be read", 0),
         ("service.pem", "", 1),
@@ -102,7 +104,7 @@ async def test_a_service_is_called_under_the_named_authority(
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / file))
     async with trio.open_nursery() as nursery:
         spec = CapabilitySpec("a", "1", "http", f"https://localhost:{port}/")
-        executor = Executor([spec], Limits(), 1, tmp_path / "scratch", tmp_path)
+        executor = CapabilityExecutor([spec], CallLimits(), 1, tmp_path / "scratch", tmp_path)
         await nursery.start(lambda task_status: executor.run(task_status=task_status))
         await executor.execute(spec.id, b"secret")
         nursery.cancel_scope.cancel()

@@ -6,7 +6,7 @@ import pytest
 
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from node.agents.work import items as module
-from node.agents.work.executor import Failed, Reason
+from node.agents.work.executor import FailedRun, FailureReason
 from tests.agents.work.test_capabilities import LIMITS, command, python, running
 
 GOOD = [b"upper %d" % number for number in range(40)]
@@ -61,7 +61,11 @@ async def test_a_missing_function_fails_the_pack_and_blames_no_item(tmp_path):
     spec = python("absent")
     async with running(tmp_path, spec) as executor:
         failed = await executor.execute_items(spec.id, GOOD)
-    assert (type(failed), failed.reason, failed.is_passing) == (Failed, Reason.UNREACHABLE, True)
+    assert (type(failed), failed.reason, failed.is_passing) == (
+        FailedRun,
+        FailureReason.UNREACHABLE,
+        True,
+    )
 
 
 async def test_a_pack_of_items_that_all_crash_is_given_up_soon(tmp_path):

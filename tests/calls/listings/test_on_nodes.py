@@ -53,7 +53,7 @@ def read_cover(node):
 
 
 @pytest.mark.parametrize("members", [["founder"], ["founder", "second"]], ids=len)
-def test_all_wares_sell_after_both_sides_restart_without_the_members(tmp_path, members):
+def test_all_products_sell_after_both_sides_restart_without_the_members(tmp_path, members):
     with closing(Lab(tmp_path, members)) as lab, servers.serving(servers.Plain, "tiny") as server:
         found(lab)
         lab.invite(["seller", "buyer"])

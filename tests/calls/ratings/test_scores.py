@@ -17,12 +17,12 @@ from devnet.sim.market import ratings
 from identity import schema
 from identity.errors import InvalidBytes
 from identity.schema import U63_MAX
-from node.calls.market import Market
+from node.calls.market import CallMarket
 from node.functions.schemas import FunctionSeller
 from node.functions.sellers import rank_sellers
 from protocols.calls.messages import Capacity, Quote
 from protocols.calls.rates import Rates
-from protocols.calls.routing import HISTORY_MS, SellerRecord, choose
+from protocols.calls.routing import HISTORY_MS, CallExperience, choose
 
 ME, SELLER, OTHER, *KEYS = (bytes([number]) * 32 for number in range(3 + TALLIES_MAX))
 PRAISE = WorkTally(SELLER, 0, 10_000, paid=10_000 * PPM)
@@ -71,7 +71,7 @@ def test_a_new_key_is_no_better_than_a_bad_record():
 
 @pytest.mark.parametrize(("price", "winner"), [(120, SELLER), (130, OTHER)], ids=["less", "more"])
 def test_reputation_is_worth_a_quarter_of_the_price(price, winner):
-    priced = [(SellerRecord(OTHER), 100), (SellerRecord(SELLER, score_ppm=PPM), price)]
+    priced = [(CallExperience(OTHER), 100), (CallExperience(SELLER, score_ppm=PPM), price)]
     assert choose(priced, 0).seller == winner
 
 
@@ -79,16 +79,16 @@ def test_reputation_is_worth_a_quarter_of_the_price(price, winner):
     ("own", "now_ms", "wins"), [(0, 0, False), (7, 0, True), (0, HISTORY_MS, True)]
 )
 def test_only_a_recent_queue_of_other_buyers_counts_against_a_seller(own, now_ms, wins):
-    busy = SellerRecord(SELLER, under_way=own)
+    busy = CallExperience(SELLER, under_way=own)
     busy.note_quote(BUSY, 0)
     busy.under_way = 0
-    assert (choose([(busy, 100), (SellerRecord(OTHER), 150)], now_ms) is busy) == wins
+    assert (choose([(busy, 100), (CallExperience(OTHER), 150)], now_ms) is busy) == wins
 
 
 async def test_sellers_of_functions_are_ranked_best_first():
     keys = dict(zip(("absent", "busy", "unknown", "reputed"), KEYS, strict=False))
-    market = Market(bytes(32), "functions", list, invited=KEYS)
-    market.records = {key: SellerRecord(key) for key in KEYS}
+    market = CallMarket(bytes(32), "functions", list, invited=KEYS)
+    market.records = {key: CallExperience(key) for key in KEYS}
     market.take(keys["busy"], BUSY)
     market.records[keys["reputed"]].score_ppm = PPM
     sellers = {

@@ -9,7 +9,7 @@ from trio.testing import wait_all_tasks_blocked
 from crdt import log
 from crdt.directory import Directory
 from crdt.items import encode_item
-from node.calls.market import Market, QuoteCollector
+from node.calls.market import CallMarket, QuoteCollector
 from node.calls.ratings.service import (
     PAUSE_SECONDS,
     PROMPT_SUMMARIES,
@@ -19,7 +19,7 @@ from node.calls.ratings.service import (
 from node.home.config import Config
 from node.service_set import ServiceSet
 from node.services.direct_scores import DirectScores
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from tests.calls.world import pass_time
 
 ME, SELLER = b"m" * 32, b"s" * 32
@@ -74,8 +74,8 @@ async def test_a_first_wrong_result_counts_in_the_next_auction(reader, nursery, 
     await wait_all_tasks_blocked()
     if reader != ME:
         _, scout, _ = await start_buyer(reader, logs, nursery)
-    record = SellerRecord(SELLER)
-    market = Market(b"", "commands", list, records={SELLER: record}, invited=[SELLER])
+    record = CallExperience(SELLER)
+    market = CallMarket(b"", "commands", list, records={SELLER: record}, invited=[SELLER])
     scout.update_scores(market)
     assert (logs.count, record.loss_ppm) == (1, 0)
     ratings.note_wrong(SELLER)

@@ -6,18 +6,24 @@ from types import SimpleNamespace
 
 import pytest
 
-from crdt.direct_reputation import HALF_LIFE_MS, Verdict, WorkTally, judge_sellers, share_voices
+from crdt.direct_reputation import (
+    HALF_LIFE_MS,
+    DirectVerdict,
+    WorkTally,
+    judge_sellers,
+    share_voices,
+)
 from crdt.reputation import PPM
 from devnet.sim.queues import liars
 from devnet.sim.queues import sweeps as simulation
 from econode.exec.formats.messages import Outcome
-from econode.exec.formats.queue_messages import Tally
-from econode.exec.place.award import AssessedBid, Demand, compute_score
+from econode.exec.formats.queue_messages import StageCounts
+from econode.exec.place.award import AssessedBid, CommandDemand, compute_score
 from econode.exec.sweeps.detached import _Detacher
 from identity.schema import U63_MAX
-from node.exec.buyer.shepherd import Shepherd
-from node.exec.buyer.sweeps import _deal_again
-from protocols.exec.placing import DISTRUSTED, FULL_TRUST, Placement, View, compute_trust
+from node.exec.buyer.supervisor import SweepSupervisor
+from node.exec.buyer.sweeps import _supplier_again
+from protocols.exec.placing import DISTRUSTED, FULL_TRUST, SlotView, SweepPlacement, compute_trust
 from protocols.exec.sweeps import HOME, Array, SweepRecord
 from tests.exec.test_sweeps import Two
 
@@ -32,13 +38,13 @@ WORST = WorkTally(SELLER, 0, failed=U63_MAX, wrong=U63_MAX)
 
 def judge(tallies, credits, me=ME, now_ms=0):
     summaries = {rater: [tally] for rater, tally in tallies.items()}
-    return judge_sellers(summaries, credits, me, now_ms).get(SELLER, Verdict())
+    return judge_sellers(summaries, credits, me, now_ms).get(SELLER, DirectVerdict())
 
 
 def score(verdict, price=1.0, is_checked=False):
     reputation = verdict.masses.score_ppm() / PPM
     offer = AssessedBid(0.1 * price, reputation=reputation, loss=verdict.loss_ppm / PPM)
-    return compute_score(offer, Demand(is_checked=is_checked))
+    return compute_score(offer, CommandDemand(is_checked=is_checked))
 
 
 @pytest.mark.parametrize("credits", [FIVE, TWELVE], ids=["five", "twelve"])
@@ -63,13 +69,13 @@ def test_a_false_report_gains_nothing_from_rare_real_failures():
 def test_three_reports_outweigh_any_praise_until_they_fade(credits, reporters):
     tallies = dict.fromkeys(credits, PRAISE) | dict.fromkeys(reporters, WRONG)
     verdict = judge(tallies, credits)
-    assert score(verdict, is_checked=True) > score(Verdict(), price=100)
+    assert score(verdict, is_checked=True) > score(DirectVerdict(), price=100)
     assert compute_trust(verdict.witnesses_ppm) == 0
     assert judge(tallies, credits, now_ms=HALF_LIFE_MS).loss_ppm == 0
 
 
 def test_a_checked_command_does_not_avoid_a_seller_for_one_report():
-    assert score(judge({ANN: WRONG}, TWELVE), is_checked=True) == score(Verdict())
+    assert score(judge({ANN: WRONG}, TWELVE), is_checked=True) == score(DirectVerdict())
 
 
 def test_keys_share_their_owners_voice():
@@ -104,7 +110,7 @@ def test_a_simulated_false_report_costs_only_close_auctions():
 )
 def test_a_detached_sweep_is_dealt_by_reports(witnesses, counts):
     trusts = [compute_trust(count * PPM) for count in witnesses]
-    shares = _deal_again([list(range(45)), list(range(45, 90))], trusts, pinned={0, 89})
+    shares = _supplier_again([list(range(45)), list(range(45, 90))], trusts, pinned={0, 89})
     assert list(map(len, shares)) == counts
     assert sorted(shares[0] + shares[1]) == list(range(90))
     assert 0 in shares[0]
@@ -123,14 +129,14 @@ def test_waiting_inputs_leave_a_distrusted_seller_and_return_if_no_other_is_left
     two.look().decide()
     two.withdraw()
     assert (two.bad.inputs, two.bad.remark) == ([0, 1], DISTRUSTED)
-    two.bad.tally = Tally()
+    two.bad.tally = StageCounts()
     two.views[two.bad].free_cores = 2
     two.look().decide()
     assert not two.good.leaving
     two.sweep.note_outcomes(two.good, {20: Outcome(failure="stopped", is_lost=True)})
     two.look().decide()
     assert two.bad.inputs == [0, 1, 20]
-    two.views[two.good] = View(unreachable_s=600)
+    two.views[two.good] = SlotView(unreachable_s=600)
     two.look().decide()
     assert sorted(two.bad.inputs) == list(range(40))
 
@@ -141,15 +147,17 @@ def test_waiting_inputs_leave_a_distrusted_seller_and_return_if_no_other_is_left
 )
 def test_an_attended_sweep_serves_a_reported_seller_last(trust, other, count, dealt):
     arrays = [Array(seller, b"", (), slots=2) for seller in (SELLER, other)]
-    views = {x: View(is_reachable=True, free_cores=2, has_files=True) for x in arrays}
+    views = {x: SlotView(is_reachable=True, free_cores=2, has_files=True) for x in arrays}
     views[arrays[0]].trust = trust
     sweep = SweepRecord(b"", b"", count, 1, 1, arrays, set(), is_attended=True)
-    Placement(sweep, views, 0).decide()
+    SweepPlacement(sweep, views, 0).decide()
     assert len(arrays[0].inputs) == dealt
 
 
 @pytest.mark.parametrize("simulate", [simulation.simulate_accidents, simulation.simulate_attended])
 def test_distrust_loses_and_repeats_no_input(simulate, monkeypatch):
     trusts = Counter({b"1": 80, b"2": 0, HOME: FULL_TRUST})
-    monkeypatch.setattr(simulation, "Shepherd", partial(Shepherd, read_trust=trusts.__getitem__))
+    monkeypatch.setattr(
+        simulation, "SweepSupervisor", partial(SweepSupervisor, read_trust=trusts.__getitem__)
+    )
     assert [x for x in map(simulate, range(6)) if x.lost or x.repeated] == []

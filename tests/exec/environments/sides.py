@@ -14,11 +14,11 @@ import trio
 
 from econode.exec.environments.capturing import capture
 from econode.machine.package_index import PYTHON, find_uv
-from node.agents.work.executor import Executor
-from node.agents.work.limits import Limits
+from node.agents.work.executor import CapabilityExecutor
+from node.agents.work.limits import CallLimits
 from node.exec.environments.building import Builder
 from node.home.config import Config
-from node.home.config_sharing import Sharing
+from node.home.config_sharing import SharingConfig
 from node.machine.priority import NORMAL
 from node.sandbox.containers.container import open_container
 from node.sandbox.containers.spec import SYSTEM_PATH, Spec
@@ -68,7 +68,9 @@ class Seller:
     def __init__(self, home, path, quota, config):
         self.home, self.path, self.copy = home, str(path), home / "copy"
         self.copy.mkdir(parents=True, exist_ok=True)
-        self.builder = Builder(Executor([], Limits(), 1, home / "x", home, quota), home, config)
+        self.builder = Builder(
+            CapabilityExecutor([], CallLimits(), 1, home / "x", home, quota), home, config
+        )
         self.reports = []
         self.has_index = False
 
@@ -90,7 +92,7 @@ class Seller:
                 cores=1,
                 memory_bytes=1 << 30,
                 disk_bytes=1 << 30,
-                limits=Limits(),
+                limits=CallLimits(),
                 priority=NORMAL,
                 mounts=environment.mounts,
                 variables=environment.variables,
@@ -105,7 +107,10 @@ class Seller:
 async def selling(buyer, quota=1 << 30, **sharing):
     """A seller with a strict umask, as a service may have."""
     seller = Seller(
-        buyer.folder.with_name("home"), buyer.folder, quota, Config(sharing=Sharing(**sharing))
+        buyer.folder.with_name("home"),
+        buyer.folder,
+        quota,
+        Config(sharing=SharingConfig(**sharing)),
     )
     umask = os.umask(0o077)
     try:

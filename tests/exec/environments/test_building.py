@@ -14,7 +14,7 @@ from econode.errors import Error
 from econode.exec.environments.conda.conda_solving import describe_tools
 from econode.exec.environments.description import NEUTRAL_PREFIX, decode_description
 from econode.machine.package_index import MACHINE, PYTHON
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from node.problem import Problem
 from node.sandbox.containers.spec import Grants
 from node.sandbox.packages import wheels
@@ -92,7 +92,9 @@ async def test_a_package_of_the_buyers_private_index_is_carried_or_named(buyer):
         target = await seller.builder.describe_target(description, Grants())
         assert await seller.run(description, "tool") == ["1"]
     assert "private (not in the seller's index)" in seller.reports[-1]
-    lock = decode_description(buyer.capture(target=Target(lacking=target.lacking))).read_lock()
+    lock = decode_description(
+        buyer.capture(target=TargetPlatform(lacking=target.lacking))
+    ).read_lock()
     assert ([x.name for x in lock.packages], list(buyer.carried)) == (["tool"], ["private"])
 
 
@@ -216,10 +218,10 @@ async def test_a_macs_conda_environment_keeps_its_versions(buyer, conda_record, 
 
 async def test_a_brought_program_runs_beside_the_environment(buyer, conda_index):
     buyer.install("tool")
-    tools = describe_tools(["hello=1"], Target())
+    tools = describe_tools(["hello=1"], TargetPlatform())
     async with selling(buyer) as seller:
         lines = await seller.run(buyer.capture(".venv/bin/python"), "tool; hello", tools)
     assert lines == ["1", "hello ", "econode"]
     for spec, cause in {"absent": "no such packages", "./x::hello": "expected a"}.items():
         with pytest.raises(Error, match=cause):
-            describe_tools([spec], Target())
+            describe_tools([spec], TargetPlatform())

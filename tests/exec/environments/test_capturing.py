@@ -10,14 +10,14 @@ import pytest
 
 from econode.errors import Error
 from econode.exec.describe.options import Options
-from econode.exec.describe.packages import Packages
+from econode.exec.describe.packages import CommandPackages
 from econode.exec.display import Display
 from econode.exec.environments.description import decode_description
-from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.consent import FolderConsent
 from econode.functions.capture import modules
 from econode.functions.capture.locking import Locker
 from econode.machine.package_index import MACHINE
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from node.problem import Problem
 from tests.exec.environments.samples import make_descriptions
 from tests.functions.native.wheels import write_wheel
@@ -81,7 +81,7 @@ def test_another_processor_gets_the_same_versions_and_its_own_dependencies(buyer
     wheel = write_wheel(buyer.index, "fast", "1", None, needs, f"py3-none-manylinux_2_17_{other}")
     for name in ("fast", "tool", "more", "last"):
         write_wheel(buyer.index, name, "2")
-    packages = decode_description(buyer.capture(target=Target(other))).read_lock().packages
+    packages = decode_description(buyer.capture(target=TargetPlatform(other))).read_lock().packages
     assert [package[:2] for package in packages] == [
         ("fast", "1"),
         ("last", "2"),
@@ -136,12 +136,12 @@ def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tm
     (tmp_path / "library").mkdir()
     buyer.install_editable("outer", tmp_path / "library")
     (buyer.folder / "econode.toml").write_text('include = ["../library"]')
-    consent = Consent(bytes(buyer.folder))
+    consent = FolderConsent(bytes(buyer.folder))
     options = Options(argv=["python"], variables=buyer.variables)
-    packages = Packages(options, Display(print))
-    assert b"outer.pth" not in packages.capture_widest(consent, "bob", Target()).description
+    packages = CommandPackages(options, Display(print))
+    assert b"outer.pth" not in packages.capture_widest(consent, "bob", TargetPlatform()).description
     consent.record(["bob"], consent.proposed, is_agreed=True)
-    assert b"outer.pth" in packages.capture_widest(consent, "bob", Target()).description
+    assert b"outer.pth" in packages.capture_widest(consent, "bob", TargetPlatform()).description
 
 
 def test_a_plain_script_takes_none_of_the_systems_packages(buyer, tmp_path):

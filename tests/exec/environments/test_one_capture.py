@@ -11,7 +11,7 @@ from econode.functions.capture.locking import Locker
 from econode.functions.capture.package_files import PackageData, pack_files
 from econode.machine.platforms import MACHINE
 from econode.project.environment_secrets import Secrets
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from tests.functions.native.wheels import write_wheel
 
 OTHER = "aarch64" if MACHINE == "x86_64" else "x86_64"
@@ -32,7 +32,7 @@ CASES = {
 
 
 def through_exec(buyer):
-    if decode_description(buyer.capture(target=Target(OTHER))).read_lock().packages:
+    if decode_description(buyer.capture(target=TargetPlatform(OTHER))).read_lock().packages:
         return "locked"
     return set(buyer.carried["lab"].files) if buyer.carried else "left out"
 

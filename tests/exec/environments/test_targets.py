@@ -15,7 +15,7 @@ from econode.exec.environments.cuda_needs import explain_cuda_mismatch
 from econode.exec.environments.description import Description, decode_description
 from econode.machine.environments import Lock, Package
 from econode.machine.platforms import MACHINE, read_glibc
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 from node.exec.environments import bytecode, conda
 from node.problem import Problem
 from node.sandbox.containers.spec import Grants, has_program
@@ -44,15 +44,15 @@ async def test_wheels_are_chosen_for_the_sellers_glibc(buyer):
         target = await seller.builder.describe_target(b"", Grants())
         assert await seller.run(buyer.capture(target=target), "python -m fast") == ["31"]
         assert await seller.run(buyer.capture(), "python -m fast") == ["28"]
-        too_new = buyer.capture(target=Target(stated_glibc=(2, 999)))
+        too_new = buyer.capture(target=TargetPlatform(stated_glibc=(2, 999)))
         assert "glibc" in await seller.builder.find_obstacle(too_new)
 
 
 def test_a_compiled_copy_goes_only_where_it_loads(buyer):
     buyer.unpack("built", "1", {"built.so": "\x7fELF\0GLIBC_2.2.5\0GLIBC_2.34\0"})
-    buyer.capture(target=Target(stated_glibc=(2, 34)))
+    buyer.capture(target=TargetPlatform(stated_glibc=(2, 34)))
     assert list(buyer.carried) == ["built"]
-    buyer.capture(target=Target(stated_glibc=(2, 33)))
+    buyer.capture(target=TargetPlatform(stated_glibc=(2, 33)))
     assert not buyer.carried
     assert "glibc 2.34, while the seller has 2.33" in buyer.warnings[0]
 
@@ -81,7 +81,7 @@ def test_a_macs_torch_follows_the_grant_of_a_gpu(buyer, has_gpu, locked, expecte
     write_wheel(buyer.index, "torch", "2.0+cpu")
     for version in ("2.0", "2.0+cu121"):
         write_wheel(buyer.index, "torch", version, requires=[f"nvidia-cublas; {ON_LINUX}"])
-    assert list_versions(buyer.capture(target=Target(has_gpu=has_gpu))) == expected
+    assert list_versions(buyer.capture(target=TargetPlatform(has_gpu=has_gpu))) == expected
     assert f"its {kind} build" in str(buyer.warnings)
 
 
@@ -154,7 +154,7 @@ def test_conda_is_solved_for_the_sellers_glibc(buyer, forge):
     base = publish(forge, "base", "2", {}, LINUX, ["__glibc >=2.34"])
     activate(buyer, base, publish(forge, "tool", "1", {}, LINUX, ["base"]))
     for minor, version in {31: "1", 34: "2"}.items():
-        target = Target(stated_glibc=(2, minor))
+        target = TargetPlatform(stated_glibc=(2, minor))
         assert list_versions(describe_tools(["base"], target))["base"] == version
         assert list_versions(buyer.capture("sh", target=target))["base"] == version
 
@@ -170,7 +170,7 @@ def test_conda_is_solved_for_the_sellers_glibc(buyer, forge):
 def test_conda_is_solved_for_the_sellers_driver_kernel_and_processor(buyer, forge, need, fact):
     publish(forge, "base", "1", {}, LINUX)
     publish(forge, "base", "2", {}, LINUX, [need])
-    targets = Target(has_gpu=True), Target(**fact)
+    targets = TargetPlatform(has_gpu=True), TargetPlatform(**fact)
     assert [solve(["base"], target)[0].version for target in targets] == ["1", "2"]
 
 
@@ -206,7 +206,7 @@ async def test_a_further_channel_needs_the_sellers_consent(buyer, forge):
         with pytest.raises(RunFailed, match="conda_channels"):
             await seller.run(b"", "align", tools)
     with pytest.raises(Error, match="does not allow"):
-        describe_tools(["bioconda::align"], Target())
+        describe_tools(["bioconda::align"], TargetPlatform())
     with pytest.raises(Problem, match="other builds of align"):
         buyer.capture("sh")
 
@@ -218,7 +218,10 @@ async def test_condas_bytecode_arrives_after_the_start(buyer, forge, monkeypatch
     files[f"{site}/__pycache__/a.{sys.implementation.cache_tag}.pyc"] = bytes(16)  # a stale one
     publish(forge, "snake", "1", files)
     monkeypatch.setattr(bytecode, "_WAIT_SECONDS", 0)
-    async with selling(buyer) as seller, seller.hold(describe_tools(["snake"], Target())) as held:
+    async with (
+        selling(buyer) as seller,
+        seller.hold(describe_tools(["snake"], TargetPlatform())) as held,
+    ):
         folder = held.mounts[0].source / site
         assert not sorted(folder.glob("**/*.pyc"))
         await until(lambda: sorted(folder.glob("**/*.pyc")))

@@ -5,21 +5,21 @@ from types import SimpleNamespace
 import pytest
 
 from crdt.facts.resources import Amounts
-from devnet.sim.queues.market import Rules, World
-from econode.exec.formats.messages import WARE, Outcome
+from devnet.sim.queues.market import MarketRules, QueueWorld
+from econode.exec.formats.messages import PRODUCT, Outcome
 from econode.exec.formats.states import RunState
 from econode.exec.place import award
-from econode.exec.place.award import AssessedBid, Demand
+from econode.exec.place.award import AssessedBid, CommandDemand
 from econode.schemas.jobs import JobOrder
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.calls.buyer import Buyer
 from node.exec.buyer.experience import Experience
 from node.exec.queue.pricing import Pricing
-from node.home.config_sharing import Sharing
+from node.home.config_sharing import SharingConfig
 from node.machine.beat import read_trio_ms
 from node.tasks.jobs.service import Jobs
 from protocols.calls.messages import Quote, RunBid
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 from protocols.exec.bidding import find_wait_s, make_bid
 from tests.calls.world import pass_time
 from tests.exec.queue.test_queue import Machine
@@ -38,8 +38,8 @@ from tests.exec.queue.test_queue import Machine
 async def test_the_rate_follows_the_load_unless_the_owner_has_fixed_it(posted, settings, rates):
     machine = Machine(Amounts(0, 4, 0))
     executor = SimpleNamespace(admission=SimpleNamespace(queue=machine))
-    offers = SimpleNamespace(sharing=Sharing(**settings))
-    pricing = Pricing(SimpleNamespace(services={Offers: offers}, executor=executor))
+    offers = SimpleNamespace(sharing=SharingConfig(**settings))
+    pricing = Pricing(SimpleNamespace(services={SoldCapabilities: offers}, executor=executor))
     for rate in rates:
         assert pricing.make_bid(b"ann", b"ann", posted).rate == rate
         machine.ask(b"bob", 4)
@@ -70,8 +70,10 @@ def test_a_bid_waits_longer_for_more_cores_and_behind_the_buyers_own_jobs():
     ],
 )
 def test_the_award_and_its_reason(winner, loser, reason):
-    assert award.compute_score(winner, Demand()) < award.compute_score(loser, Demand())
-    assert reason in award.explain_win(winner, loser, Demand())
+    assert award.compute_score(winner, CommandDemand()) < award.compute_score(
+        loser, CommandDemand()
+    )
+    assert reason in award.explain_win(winner, loser, CommandDemand())
 
 
 def test_speeds_are_learnt_only_from_commands_that_ran_at_several_sellers():
@@ -95,12 +97,14 @@ async def test_only_late_and_lost_runs_count_against_a_seller(
 ):
     noted = []
     scout = SimpleNamespace(note_outcome=lambda _, is_good, __: noted.append(is_good))
-    buyer = SimpleNamespace(scout=scout, deals=SimpleNamespace(runs=SimpleNamespace(records={})))
+    buyer = SimpleNamespace(
+        scout=scout, suppliers=SimpleNamespace(runs=SimpleNamespace(records={}))
+    )
     jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=tmp_path)))
     experience = Experience(SimpleNamespace(services={Jobs: jobs, Buyer: buyer}))
-    job, record = jobs.begin(b"job", None, JobOrder("run", "make")), SellerRecord(b"seller")
+    job, record = jobs.begin(b"job", None, JobOrder("run", "make")), CallExperience(b"seller")
     job.run_state, job.stall_reason = RunState.QUEUED, stall
-    record.note_quote(Quote(WARE, None, 1, bid=RunBid(1, 0, ((1, wait_s),), 0)), read_trio_ms())
+    record.note_quote(Quote(PRODUCT, None, 1, bid=RunBid(1, 0, ((1, wait_s),), 0)), read_trio_ms())
     experience.expect_start(job, record, 1)
     nursery.start_soon(experience.run)
     await pass_time(700)
@@ -110,7 +114,7 @@ async def test_only_late_and_lost_runs_count_against_a_seller(
 
 def test_the_simulated_market_beats_its_controls():
     def simulate(**rules):
-        return World(1, 0.5, Rules(**rules), days=10).run()
+        return QueueWorld(1, 0.5, MarketRules(**rules), days=10).run()
 
     assert simulate().read_result_s() < 0.9 * simulate(choice="earlier").read_result_s()
     unrated = simulate(suspect="loses runs", has_reputation=False)

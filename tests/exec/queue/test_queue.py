@@ -8,14 +8,20 @@ import pytest
 from crdt.facts.resources import Amounts, is_within
 from devnet.sim.queues.machine import DAY_S, ArrivalQueue
 from devnet.sim.queues.weeks import simulate_week
-from protocols.sharing.queue import GRACE_SECONDS, OVERDUE_SECONDS, Claim, FairQueue, Obstacle
+from protocols.sharing.queue import (
+    GRACE_SECONDS,
+    OVERDUE_SECONDS,
+    FairQueue,
+    QueueObstacle,
+    ResourceClaim,
+)
 
 
 class Machine(FairQueue):
     now = 0
 
     def ask(self, buyer, cores=1, memory=0, gpus=0, **more):
-        claim = Claim(buyer, Amounts(memory, cores, gpus), **{"may_suspend": True} | more)
+        claim = ResourceClaim(buyer, Amounts(memory, cores, gpus), **{"may_suspend": True} | more)
         self.add(claim, self.now)
         self.decide(self.now)
         return claim
@@ -69,7 +75,7 @@ def test_a_greedy_borrower_keeps_only_its_own_buyer_waiting():
     machine = Machine(Amounts(0, 8, 0))
     first, second = (machine.ask(b"a", borrows=True) for _ in range(2))
     first.used_cores = 8
-    assert machine.find_obstacle(second, machine.count_free()) is Obstacle.LOAD
+    assert machine.find_obstacle(second, machine.count_free()) is QueueObstacle.LOAD
     assert machine.ask(b"b", borrows=True).has_cores
 
 

@@ -11,12 +11,12 @@ from econode.exec.formats.queue_messages import WAITING_MAX
 from econode.exec.formats.states import FRESH_STARTS_MAX, RunState
 from node.calls import stored_calls
 from node.calls.buyer import Buyer
-from node.calls.seller import Seller
+from node.calls.seller import CallSeller
 from node.exec.queue import attempt, cover
 from node.exec.queue.cover import COVERED_MS, RunCover
 from node.exec.queue.records import RunRecord
 from node.home.config import Config
-from node.home.config_calls import Calls
+from node.home.config_calls import CallsConfig
 from node.machine.beat import read_trio_ms
 from protocols.exec.series import list_busy_cores
 from tests.calls.test_worlds import repeatable  # noqa: F401
@@ -108,7 +108,7 @@ async def test_a_restart_hands_out_no_unpaid_result(lab, autojump_clock):
 async def test_a_last_payment_that_the_record_misses_still_counts(
     lab, has_payment_arrived, autojump_clock
 ):
-    seller = lab.sim.nodes["m1"].services[Seller]
+    seller = lab.sim.nodes["m1"].services[CallSeller]
     await lab.detach(1, 8, CORES)
     # The seller stops between its bill and the buyer's answer, or just after that answer.
     lab.sales._forget_if_released = lambda _: None
@@ -120,8 +120,8 @@ async def test_a_last_payment_that_the_record_misses_still_counts(
     await pass_time(3)
     await lab.crash("m1", 1)
     assert lab.get_run(1).is_paid() == has_payment_arrived
-    deals = lab.alice[Buyer].deals
-    deals.begin(deals.get(lab.sim.world.keys["m1"]))
+    suppliers = lab.alice[Buyer].suppliers
+    suppliers.begin(suppliers.get(lab.sim.world.keys["m1"]))
     await pass_time(5)
     assert (lab.sales._sales, lab.get_run(1).is_paid()) == ({}, True)
 
@@ -169,7 +169,7 @@ async def test_a_run_that_has_passed_a_wide_one_is_frozen_for_it_at_no_cost(lab,
 )
 async def test_a_week_with_the_buyer_off(tmp_path, nursery, is_covered, is_founder, autojump_clock):
     lab = Lab(1, tmp_path, nursery, rate=1)
-    lab.sim.configs["m1"] = Config(calls=Calls(on_account_max=0))
+    lab.sim.configs["m1"] = Config(calls=CallsConfig(on_account_max=0))
     await lab.open()
     await lab.detach(1, 6.9 * DAY_S, CORES, retry=True)
     if is_covered:

@@ -8,21 +8,21 @@ from msgspec import UNSET
 
 from crdt.facts.resources import Amounts, Resources
 from econode.exec.formats import messages
-from econode.exec.formats.messages import WARE, Outcome
+from econode.exec.formats.messages import PRODUCT, Outcome
 from econode.exec.formats.states import RunState
-from econode.formats.direct_packs import Head, decode_input, encode_input
-from node.agents.work.admission import Admission
-from node.agents.work.executor import Executor
-from node.agents.work.limits import Limits
+from econode.formats.direct_packs import PackHead, decode_input, encode_input
+from node.agents.work.admission import RunAdmission
+from node.agents.work.executor import CapabilityExecutor
+from node.agents.work.limits import CallLimits
 from node.calls.buyer import Buyer
-from node.calls.seller import Seller
-from node.calls.wares import StoredWare
+from node.calls.products import StoredProduct
+from node.calls.seller import CallSeller
 from node.exec.queue.cover import RunCover
 from node.exec.queue.records import RunRecord, SaleRecord
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.queue.store import RunStore, open_store
-from node.functions.purchases import Purchase
-from node.sharing.blocking import Blocking
+from node.functions.purchases import PackPurchase
+from node.sharing.blocking import AccountBlocks
 from protocols.calls.rates import Rates
 from tests.calls.world import Simulation, pass_time
 from tests.functions.runs_world import Story
@@ -47,16 +47,16 @@ class Processes:
         return self._threads * self._turn.used_s
 
 
-class Runner(StoredWare):
-    id = WARE
+class Runner(StoredProduct):
+    id = PRODUCT
 
     def __init__(self, node, lab):
         self._node, self._lab = node, lab
 
     async def load(self):
-        await self._node.services[Sales].restore(self)
+        await self._node.services[HostedSales].restore(self)
 
-    def make_ware(self, timed):
+    def make_product(self, timed):
         return timed
 
     def make_bid(self, *_):
@@ -94,7 +94,7 @@ class Lab(Story):
     def __init__(self, seed, folder, nursery, rate=100):
         self.rates, self.plans, self.signals, self.obstacle = Rates(0, 0, rate), {}, [], None
         self.sim, self.starts = Simulation(seed, folder), Counter()
-        own = self._equip, open_store, Sales, RunCover, lambda node: Runner(node, self)
+        own = self._equip, open_store, HostedSales, RunCover, lambda node: Runner(node, self)
         self.sim.services += own
         self.sim.start(nursery, 0)
 
@@ -104,20 +104,20 @@ class Lab(Story):
         return self
 
     def _equip(self, node):
-        node.executor = Executor([], Limits(), CORES, node.home.path / "scratch")
-        node.executor.admission = Admission(Resources(cores=CORES))
-        node.services.share(Blocking(node)).find_guest = lambda buyer: buyer
+        node.executor = CapabilityExecutor([], CallLimits(), CORES, node.home.path / "scratch")
+        node.executor.admission = RunAdmission(Resources(cores=CORES))
+        node.services.share(AccountBlocks(node)).find_guest = lambda buyer: buyer
 
     @property
     def sales(self):
-        return self.sim.nodes["m1"].services[Sales]
+        return self.sim.nodes["m1"].services[HostedSales]
 
     def get_run(self, number):
         return self.sales.runs[self.sim.world.keys["alice"]].get(bytes([number]) * 16)
 
     async def run(self, work):
         services, plan = self.sim.nodes["m1"].services, self.plans[work.run]
-        call = services[Seller].stored_calls.get(work)
+        call = services[CallSeller].stored_calls.get(work)
         call.hold_tab()
         record = SaleRecord(
             job=JOB,
@@ -140,11 +140,13 @@ class Lab(Story):
         id_, seller = bytes([number]) * 16, self.sim.world.keys["m1"]
         self.plans[id_] = SimpleNamespace(**locals())
         shop, buyer = self._open_shop(), self.alice[Buyer]
-        market = buyer.get_market(WARE, "commands", lambda: [seller])
+        market = buyer.get_market(PRODUCT, "commands", lambda: [seller])
         buyer.finder.request_quotes(market)
         await pass_time(1)
-        data = encode_input(Head(5_000, 0, 1, cores or CORES), [b"order"])
-        purchase = Purchase(RUN, WARE, seller, data, 0, id_, 30_000 * DAY_S, True, market=market)
+        data = encode_input(PackHead(5_000, 0, 1, cores or CORES), [b"order"])
+        purchase = PackPurchase(
+            RUN, PRODUCT, seller, data, 0, id_, 30_000 * DAY_S, True, market=market
+        )
         shop._sellers.count_paid_cores = lambda _, needs: needs.cores
         shop._sellers.count_slots = lambda *_: 1
         async with trio.open_nursery() as nursery:

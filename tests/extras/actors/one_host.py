@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from devnet.sim.actors.judge import run_program
 from devnet.sim.actors.store import MemoryStore
 from protocols.extras.actors.deployment import Deployment
-from protocols.extras.actors.host import Host
+from protocols.extras.actors.host import ActorHost
 from protocols.extras.actors.messages import ActorCall
-from protocols.extras.actors.step import Setting
+from protocols.extras.actors.step import ActorSetting
 
 OWNER, HOST, GUEST = (bytes([number]) * 32 for number in (1, 2, 3))
 
@@ -18,8 +18,10 @@ class OneHost:
     def __init__(self, program=run_program, **terms):
         self.deployment = Deployment(owner=OWNER, name="notes", hosts=(HOST,), **terms)
         self.group, self.program, self.paid = self.deployment.name_group(0), program, 0
-        self.setting = Setting(HOST, MemoryStore(), self.find, lambda *_: self.paid, lambda _: 0)
-        self.host, self.numbers = Host(self.setting), count(1)
+        self.setting = ActorSetting(
+            HOST, MemoryStore(), self.find, lambda *_: self.paid, lambda _: 0
+        )
+        self.host, self.numbers = ActorHost(self.setting), count(1)
         self.host.follow([self.deployment])
         self.settle()
         self.wait(1_000)

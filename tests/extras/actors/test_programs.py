@@ -10,9 +10,9 @@ import msgspec
 import pytest
 
 from econode.formats.actor_values import find_dropped_field
-from node.extras.actors.programs import ClassProgram, Mistake, Turn, run_message
+from node.extras.actors.programs import ClassProgram, Mistake, TurnEffects, run_message
 from protocols.extras.actors.deployment import ActorAddress, compute_id
-from protocols.extras.actors.records import Arguments, Message, Program, Run
+from protocols.extras.actors.records import ActorProgram, ActorRun, Arguments, MailboxMessage
 from tests.extras.actors.one_host import GUEST, OWNER
 
 HEAD = """\
@@ -25,11 +25,13 @@ class A(econode.Actor):
 
 
 def run(body, *words, state=b"{}", method="m", caller=OWNER, is_exact=True, **keywords):
-    text = msgspec.json.encode(Program(HEAD + textwrap.indent(body, " "), "a.py", "", "", is_exact))
+    text = msgspec.json.encode(
+        ActorProgram(HEAD + textwrap.indent(body, " "), "a.py", "", "", is_exact)
+    )
     arguments = msgspec.json.encode(Arguments(list(words), keywords, True))
-    message, id_ = Message(b"1", caller, method, arguments), compute_id(text)
-    job = Run(b"", 1, ActorAddress(OWNER, "a", ""), id_, b"", state, message)
-    return asyncio.run(run_message(job, {id_: text}, Turn(job, None)))
+    message, id_ = MailboxMessage(b"1", caller, method, arguments), compute_id(text)
+    job = ActorRun(b"", 1, ActorAddress(OWNER, "a", ""), id_, b"", state, message)
+    return asyncio.run(run_message(job, {id_: text}, TurnEffects(job, None)))
 
 
 def test_fields_come_back_with_their_types_and_are_not_shared():
@@ -136,7 +138,7 @@ def test_a_typed_state_comes_back_as_it_was(kind, value):
 def test_a_new_program_drops_nothing_unasked(field, state, place):
     def load(body):
         source = HEAD + textwrap.indent(f"{field}\nasync def m(self): pass\n{body}", " ")
-        return ClassProgram(Program(source, "a.py", "", "", True), compute_id(source.encode()))
+        return ClassProgram(ActorProgram(source, "a.py", "", "", True), compute_id(source.encode()))
 
     with pytest.raises(Mistake, match=re.escape(place)):
         load("").migrate(json.dumps(state).encode())

@@ -3,11 +3,11 @@
 import msgspec
 import trio
 
-from node.agents.work.executor import Limits
+from node.agents.work.executor import CallLimits
 from node.extras.actors import runner
-from node.extras.actors.runner import Job, Runner
+from node.extras.actors.runner import ActorJob, ActorRunner
 from protocols.extras.actors.deployment import ActorAddress
-from protocols.extras.actors.records import Message, Program, Run
+from protocols.extras.actors.records import ActorProgram, ActorRun, MailboxMessage
 from tests.extras.actors.one_host import OWNER
 
 SOURCE = """\
@@ -18,19 +18,19 @@ class A(econode.Actor):
     async def works(self): return 1
     async def asks(self): return await self.actor("b").m()
 """
-PROGRAMS = {b"1234": msgspec.json.encode(Program(SOURCE, "a.py", "", ""))}
+PROGRAMS = {b"1234": msgspec.json.encode(ActorProgram(SOURCE, "a.py", "", ""))}
 
 
 def make_job(method, then):
-    message = Message(b"1", OWNER, method, b"{}")
-    run = Run(b"", 1, ActorAddress(OWNER, "a", ""), b"1234", b"", b"{}", message)
-    return Job(run, PROGRAMS, then)
+    message = MailboxMessage(b"1", OWNER, method, b"{}")
+    run = ActorRun(b"", 1, ActorAddress(OWNER, "a", ""), b"1234", b"", b"{}", message)
+    return ActorJob(run, PROGRAMS, then)
 
 
 async def test_a_method_that_takes_too_long_fails_and_the_next_works(
     tmp_path, nursery, monkeypatch
 ):
-    workers = Runner(nursery, Limits(wall_s=0.3), tmp_path, None, lambda: None)
+    workers = ActorRunner(nursery, CallLimits(wall_s=0.3), tmp_path, None, lambda: None)
     give, effects = trio.open_memory_channel(1)
 
     async def run(method, grace_s):
@@ -45,8 +45,12 @@ async def test_a_method_that_takes_too_long_fails_and_the_next_works(
 
 
 async def test_a_method_that_blocks_holds_up_none_that_came_with_it(tmp_path, nursery):
-    workers = Runner(
-        nursery, Limits(wall_s=900), tmp_path, lambda _, __, then: then(True, b"2"), lambda: None
+    workers = ActorRunner(
+        nursery,
+        CallLimits(wall_s=900),
+        tmp_path,
+        lambda _, __, then: then(True, b"2"),
+        lambda: None,
     )
     give, effects = trio.open_memory_channel(200)
     for method in ("works", "blocks", *["asks"] * 100):

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from devnet.sim.actors.defects import DEFECTS
 from devnet.sim.actors.trial import find_defect, run_seed
-from devnet.sim.actors.world import FAULTS, World
+from devnet.sim.actors.world import FAULTS, ActorWorld
 
 FOUND_BY = {
     "no_fence": 84,
@@ -42,7 +42,7 @@ def test_a_defect_is_found(defect):
 
 
 def test_a_host_that_comes_back_gets_its_share_of_the_groups():
-    world = World(0)
+    world = ActorWorld(0)
     world._loss = world._late = 0
     hosts = list(world.machines.values())[1:4]
     world.deployment = replace(world.deployment, groups=6, hosts=tuple(x.key for x in hosts))

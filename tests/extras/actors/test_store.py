@@ -10,7 +10,7 @@ from devnet.sim.actors.store import MemoryStore
 from node.extras.actors.store import _TABLES, ActorStore
 from node.machine.database import open_private
 from protocols.extras.actors.messages import GroupRow
-from protocols.extras.actors.step import Standing
+from protocols.extras.actors.step import PaxosState
 
 
 def look(store, group, moment):
@@ -31,7 +31,7 @@ def test_the_file_and_the_model_agree(tmp_path, monkeypatch, looks_every, room):
         row = GroupRow(b"%d" % draw.randrange(9), b"%d" % index, *times, index)
         for store in (real, model):
             store.put(group, [row])
-            store.save(group, Standing(b"o", "n", 0, index))
+            store.save(group, PaxosState(b"o", "n", 0, index))
             if index % looks_every == 0:
                 store.forget(group, index - 10)
             if dice == 0:

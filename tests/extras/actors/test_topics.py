@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from protocols.extras.actors.deployment import ActorAddress
-from protocols.extras.actors.effects import WILDCARD_MARK, NoRoom, apply_effect, take_in
-from protocols.extras.actors.records import Effect, Record, Subscriber, dump, load
+from protocols.extras.actors.effects import WILDCARD_MARK, ActorRecordFull, apply_effect, take_in
+from protocols.extras.actors.records import ActorRecord, Effect, Subscriber, dump, load
 from protocols.wildcards import is_match
 
 EAR = ActorAddress(bytes(32), "ear", "")
@@ -16,7 +16,7 @@ EAR = ActorAddress(bytes(32), "ear", "")
 
 def change(record, verb, named, method=""):
     call = SimpleNamespace(verb=verb, sender=EAR, arguments=named, method=method)
-    return load(dump(take_in(record, call, None)), Record)
+    return load(dump(take_in(record, call, None)), ActorRecord)
 
 
 def publish(record, topic, arguments=b'{"arguments":[1.10]}'):
@@ -36,7 +36,7 @@ def test_patterns_match_as_the_shells_star_does():
 
 def test_a_stored_subscription_with_a_star_still_names_one_topic():
     stored = load(dump(["sold/*", EAR, "plain"]), Subscriber)
-    old = change(Record(), "subscribe", b"sold/*", "plain")
+    old = change(ActorRecord(), "subscribe", b"sold/*", "plain")
     assert old.subscribers == (stored,)
     both = change(old, "subscribe", WILDCARD_MARK + b"sold/*", "wild")
     assert publish(both, "sold/tea") == {"wild": b'{"arguments":["sold/tea",1.10]}'}
@@ -47,5 +47,5 @@ def test_a_stored_subscription_with_a_star_still_names_one_topic():
 
 @pytest.mark.parametrize("arguments", [b"", b"[]", b'{"arguments":1}', b'{"\xff":[]}'])
 def test_malformed_arguments_fail_only_their_run(arguments):
-    with pytest.raises(NoRoom, match="no list"):
-        publish(change(Record(), "subscribe", WILDCARD_MARK + b"*", "wild"), "a", arguments)
+    with pytest.raises(ActorRecordFull, match="no list"):
+        publish(change(ActorRecord(), "subscribe", WILDCARD_MARK + b"*", "wild"), "a", arguments)

@@ -7,7 +7,7 @@ from math import comb
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols.extras.anomalies.rates import SUBJECTS_MAX, TRIALS_KEPT_MAX, Rates
+from protocols.extras.anomalies.rates import SUBJECTS_MAX, TRIALS_KEPT_MAX, TrialRates
 from protocols.extras.anomalies.robust import (
     PPM,
     UNLIKELY,
@@ -50,7 +50,7 @@ def test_tails_are_the_binomial_s(trials, data):
 
 @given(st.lists(st.integers(0, 10), min_size=1, max_size=9))
 def test_each_is_compared_with_the_median_of_the_others(hits):
-    rates = Rates()
+    rates = TrialRates()
     for number, count in enumerate(hits):
         for trial in range(10):
             rates.note(bytes([number]), trial, trial < count)
@@ -61,7 +61,7 @@ def test_each_is_compared_with_the_median_of_the_others(hits):
 
 
 def test_old_trials_and_silent_subjects_are_forgotten():
-    rates = Rates()
+    rates = TrialRates()
     for trial in range(3 * TRIALS_KEPT_MAX):
         rates.note(b"", trial, trial < TRIALS_KEPT_MAX)
     assert not list(rates.find_high(trials_min=1, floor_ppm=1_000))

@@ -9,7 +9,7 @@ from crdt import facts
 from crdt.moves import Move
 from node.extras.market.anomaly_rules import RULES
 from protocols.extras.anomalies import watch
-from protocols.extras.anomalies.watch import Watch, count_owned
+from protocols.extras.anomalies.watch import AnomalyWatch, count_owned
 
 AGENTS = [hashlib.sha256(f"agent {n}".encode()).digest() for n in range(6)]
 REQUESTERS = [hashlib.sha256(f"requester {n}".encode()).digest() for n in range(4)]
@@ -22,7 +22,7 @@ class Market:
     """Tasks one after the other, with the habits that a test gives its agents."""
 
     def __init__(self, seed=0):
-        self.watch = Watch()
+        self.watch = AnomalyWatch()
         self.rng = random.Random(seed)
         self.time_ms = 0
         self.number = 0
@@ -212,7 +212,7 @@ def vote(watching, count, silent=(), views=None, epoch=0):
 
 
 def test_a_member_that_does_not_vote_is_named():
-    watching = Watch()
+    watching = AnomalyWatch()
     vote(watching, 120)
     assert watching.list_anomalies({}) == []
     vote(watching, 120, silent={AGENTS[2]})
@@ -222,7 +222,7 @@ def test_a_member_that_does_not_vote_is_named():
 
 
 def test_many_view_changes_are_named_and_few_are_not():
-    watching = Watch()
+    watching = AnomalyWatch()
     vote(watching, 128, views=lambda number: number // 40)
     assert watching.list_anomalies({}) == []
     vote(watching, 128, views=lambda number: 100 + number // 4)
@@ -232,7 +232,7 @@ def test_many_view_changes_are_named_and_few_are_not():
 
 
 def test_an_epoch_begins_views_and_votes_anew():
-    watching = Watch()
+    watching = AnomalyWatch()
     vote(watching, 63, silent={AGENTS[2]}, views=lambda _: 7)
     vote(watching, 63, epoch=1)
     assert watching.list_anomalies({}) == []

@@ -6,14 +6,14 @@ import pytest
 
 from crdt.tasks import fold_task, get_task
 from devnet.experiments.ask import list_policies, run
-from devnet.experiments.ask_town import Town
-from protocols.extras.ask.choice import Request, Unfit, Way, choose
+from devnet.experiments.ask_town import AskTown
+from protocols.extras.ask.choice import AskRequest, Unfit, Way, choose
 from protocols.extras.ask.past import REMEMBERED_MS, select_recent
-from protocols.extras.ask.rules import RULES, Rule
+from protocols.extras.ask.rules import RULES, AskRule
 from protocols.extras.ask.words import explain
 from tests.ledger.rules.world import CAPABILITY, FREE, World
 
-REQUEST = Request(World().keys["alice"], 5_000, 60_000, 2_000)
+REQUEST = AskRequest(World().keys["alice"], 5_000, 60_000, 2_000)
 
 
 class Market(World):
@@ -47,7 +47,11 @@ def test_the_first_row_that_fits_decides():
     modes = ["exact", "judged", "votes", "accepted"]
     ways = [Market(mode).way() for mode in modes]
     assert [pick(*ways[n:]).terms.verification for n in range(4)] == modes
-    own = [Rule("a", "judged", capability="poem"), Rule("b", "votes", capability="st*"), *RULES]
+    own = [
+        AskRule("a", "judged", capability="poem"),
+        AskRule("b", "votes", capability="st*"),
+        *RULES,
+    ]
     assert pick(*ways, rules=own).rule.name == "b"
 
 
@@ -129,7 +133,7 @@ def test_a_refusal_says_why(mode, changes, said):
 def test_the_experiment_knows_a_right_result_in_every_mode():
     town = next(
         town
-        for town in map(Town, range(100))
+        for town in map(AskTown, range(100))
         if len(town.jobs[0].offered) == 4 and not any(a.cheats for a in town.agents.values())
     )
     job, request = town.jobs[0], replace(REQUEST, requester=town.requester)

@@ -3,7 +3,7 @@
 import pytest
 
 import econode
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from tests.system.conftest import count_offers
 from tests.system.holder import Holder
 from tests.system.lossy import unstored_responses
@@ -86,7 +86,9 @@ def test_a_second_attempt_takes_another_mode(tmp_path):
     for number, each in enumerate(network.nodes):
         command = {"kind": "command", "target": ("echo", str(number))}
         votes = {"version": "2", "verification": "votes", "answers": "number"}
-        offered = [Capability(name=name, **command, **how) for name in "ab" for how in ({}, votes)]
+        offered = [
+            CapabilityConfig(name=name, **command, **how) for name in "ab" for how in ({}, votes)
+        ]
         network.configure(each, {}, offered)
     try:
         network.start()

@@ -10,9 +10,9 @@ from node.agents.departure import depart
 from node.extras.auctions.bid_book import BidBook
 from node.extras.auctions.bidder import Bidder
 from node.home.config import Config
-from node.home.config_trade import Want
+from node.home.config_trade import WantConfig
 from node.ledger.rows import LedgerFull
-from node.pbft.account import Ordered
+from node.pbft.account import SubmittedOperation
 from protocols.extras import plan_auctions
 from protocols.ledger.operations.auctions import CommitAuctionBid, OpenAuction, PlaceBid
 from tests.ledger.rules.auction_commands import make_terms
@@ -21,7 +21,7 @@ from tests.ledger.rules.world import World, digest
 ORDERING_S = 0.01
 
 
-class Place:
+class BidderPlace:
     """The member m1 of a world with one auction. It wants one lot, worth 80. The next `refusals`
     bids are refused; `races` holds rival bids, each ordered just before the agent's next one."""
 
@@ -30,7 +30,7 @@ class Place:
         world.run(world.sign("alice", OpenAuction(make_terms(kind, "forward", **terms))))
         (self.opened,) = world.state.auctions()
         self.id, self.committee = world.committee.id, world.committee
-        settings = Config(want=(Want(lots=("a",), value=80),))
+        settings = Config(want=(WantConfig(lots=("a",), value=80),))
         key = SimpleNamespace(public=world.keys["m1"])
         self.node = SimpleNamespace(key=key, config=settings)
         self.seat = SimpleNamespace(catch_up=SimpleNamespace(is_behind=lambda: False))
@@ -54,7 +54,7 @@ class Place:
 
     def try_submit(self, body):
         signed = self.world.sign("m1", body)
-        ordered = Ordered(signed)
+        ordered = SubmittedOperation(signed)
         self._pending.append(signed)
         self.sent_ms.append(self.estimate_agreed_ms() - self.opened.opened_ms)
         self._send.send_nowait(ordered)
@@ -103,7 +103,9 @@ class Place:
 
 @pytest.mark.parametrize("extend_ms", [200, 2_000])
 async def test_an_agent_that_loses_races_outbids_before_the_end(autojump_clock, extend_ms):
-    place = Place("english", bid_ms=1_000, increment=5, extend_ms=extend_ms, extend_ms_max=20_000)
+    place = BidderPlace(
+        "english", bid_ms=1_000, increment=5, extend_ms=extend_ms, extend_ms_max=20_000
+    )
     place.races = [10, 15, 20, 25, 30, 35]
     await place.run(seconds=4)
     seen = place.world.state.get_auction(place.opened.auction)
@@ -111,7 +113,7 @@ async def test_an_agent_that_loses_races_outbids_before_the_end(autojump_clock, 
 
 
 async def test_a_refused_dutch_bid_is_repeated_at_the_same_price(autojump_clock):
-    place = Place("dutch", start=100, step=10, step_ms=400, bid_ms=20_000)
+    place = BidderPlace("dutch", start=100, step=10, step_ms=400, bid_ms=20_000)
     place.refusals = 1
     await place.run(seconds=4)
     first_ms, second_ms = place.sent_ms
@@ -120,14 +122,14 @@ async def test_a_refused_dutch_bid_is_repeated_at_the_same_price(autojump_clock)
 
 
 async def test_a_refused_sealed_bid_is_repeated(autojump_clock):
-    place = Place("vickrey", bid_ms=1_000)
+    place = BidderPlace("vickrey", bid_ms=1_000)
     place.refusals = 1
     await place.run(seconds=1)
     assert place.world.state.get_auction(place.opened.auction).bidders == (place.node.key.public,)
 
 
 async def test_a_node_that_is_a_little_behind_reveals_its_bid_but_places_none(autojump_clock):
-    place = Place("vickrey", bid_ms=1_000, reveal_ms=20_000, bidders=(World(4).keys["m1"],))
+    place = BidderPlace("vickrey", bid_ms=1_000, reveal_ms=20_000, bidders=(World(4).keys["m1"],))
     place.chain.get_time_ms = lambda: place.estimate_agreed_ms() - 1_000
     place.seat.catch_up.is_behind = lambda: True
     await place.run(seconds=0.1)
@@ -141,7 +143,9 @@ async def test_a_node_that_is_a_little_behind_reveals_its_bid_but_places_none(au
 @pytest.mark.parametrize("after_s", [ORDERING_S / 2, 1])
 async def test_a_node_that_stops_reveals_its_bid_first(autojump_clock, nursery, after_s):
     keys = World(4).keys
-    place = Place("vickrey", bid_ms=20_000, reveal_ms=20_000, bidders=(keys["m1"], keys["m2"]))
+    place = BidderPlace(
+        "vickrey", bid_ms=20_000, reveal_ms=20_000, bidders=(keys["m1"], keys["m2"])
+    )
     world, auction = place.world, place.opened.auction
 
     async def pass_later():
@@ -156,7 +160,7 @@ async def test_a_node_that_stops_reveals_its_bid_first(autojump_clock, nursery, 
 
 
 async def test_a_node_that_stops_places_no_further_bid(autojump_clock, nursery):
-    place = Place("vickrey", bid_ms=20_000)
+    place = BidderPlace("vickrey", bid_ms=20_000)
     place.seat.catch_up.is_behind = lambda: True
     place.chain.get_time_ms = place.estimate_agreed_ms
     nursery.start_soon(place.run, 60)
@@ -168,7 +172,7 @@ async def test_a_node_that_stops_places_no_further_bid(autojump_clock, nursery):
 
 
 async def test_a_stop_does_not_wait_for_long_bidding_but_warns(autojump_clock, nursery, caplog):
-    place = Place("vickrey", bid_ms=600_000)
+    place = BidderPlace("vickrey", bid_ms=600_000)
     nursery.start_soon(place.run, 60)
     await trio.sleep(1)
     assert await place.stop() < 1
@@ -176,7 +180,7 @@ async def test_a_stop_does_not_wait_for_long_bidding_but_warns(autojump_clock, n
 
 
 async def test_lasting_refusals_cost_few_fees(autojump_clock):
-    place = Place("english", bid_ms=600_000)
+    place = BidderPlace("english", bid_ms=600_000)
     place.refusals = 1_000
     await place.run(seconds=599)
     assert 15 <= len(place.sent_ms) <= 30
@@ -184,7 +188,7 @@ async def test_lasting_refusals_cost_few_fees(autojump_clock):
 
 async def test_no_fee_is_spent_on_a_full_auction(autojump_clock, monkeypatch):
     monkeypatch.setattr(plan_auctions, "count_bidders_max", lambda *_: 2)
-    place = Place("vickrey", bid_ms=600_000)
+    place = BidderPlace("vickrey", bid_ms=600_000)
     for name in ("m2", "m3"):
         place.world.run(
             place.world.sign(name, CommitAuctionBid(place.opened.auction, digest(name)))
@@ -194,7 +198,7 @@ async def test_no_fee_is_spent_on_a_full_auction(autojump_clock, monkeypatch):
 
 
 async def test_a_bid_whose_note_failed_is_noted_before_it_is_sent(autojump_clock):
-    place, sent_before_note = Place("vickrey", bid_ms=10_000), []
+    place, sent_before_note = BidderPlace("vickrey", bid_ms=10_000), []
 
     def put_bid(id_, note):
         sent_before_note.append(len(place.sent_ms))

@@ -7,12 +7,12 @@ import pytest
 from crdt.facts.auctions import AuctionBid, AuctionTerms, BundleBid, Lot
 from devnet.bench.cats.families import generate
 from node.extras.auctions import cp_sat
-from node.extras.auctions.solver_job import Job, run
+from node.extras.auctions.solver_job import SolverJob, run
 from node.extras.auctions.solver_process import SolverFailed, solve_apart
-from protocols.auction.clearing import Contest, Outcome, clear
+from protocols.auction.clearing import AuctionOutcome, Contest, clear
 from protocols.auction.combinatorial import canonical
 from protocols.auction.combinatorial.bids import list_bits
-from protocols.auction.several_lots import Candidate, find_winners, judge, pose
+from protocols.auction.several_lots import ProposedSolution, find_winners, judge, pose
 
 needs_cp_sat = pytest.mark.skipif(
     not cp_sat.is_installed(), reason="the extra `market` is not installed (make setup-market)"
@@ -21,7 +21,9 @@ SEED, AUCTION = bytes(32), bytes(range(32))
 ENOUGH = 50_000_000
 
 
-def make_job(family: str, goods: int, bids: int, work_max: int, use_cp_sat: bool = False) -> Job:
+def make_job(
+    family: str, goods: int, bids: int, work_max: int, use_cp_sat: bool = False
+) -> SolverJob:
     problem = generate(family, goods, bids, 3).make_problem()
     opened = [
         AuctionBid(
@@ -39,7 +41,7 @@ def make_job(family: str, goods: int, bids: int, work_max: int, use_cp_sat: bool
         bid_ms=1_000,
         cap=1 << 40,
     )
-    return Job(AUCTION, SEED, terms, tuple(opened), work_max, use_cp_sat)
+    return SolverJob(AUCTION, SEED, terms, tuple(opened), work_max, use_cp_sat)
 
 
 async def test_what_the_process_finds_is_taken_as_a_solution(tmp_path: Path) -> None:
@@ -50,12 +52,12 @@ async def test_what_the_process_finds_is_taken_as_a_solution(tmp_path: Path) -> 
     contest = Contest(AUCTION, job.terms, 0, job.bids, SEED)
     poor = clear(contest).found  # no work at all: the greedy winners
     best = clear(Contest(AUCTION, job.terms, 0, job.bids, SEED, ENOUGH))
-    assert isinstance(best, Outcome)
-    standing = Candidate(
+    assert isinstance(best, AuctionOutcome)
+    standing = ProposedSolution(
         tuple(type(found.winners[0])(each.winner, each.lots) for each in poor.awards)
     )
     verdict = judge(
-        job.terms, job.bids, (SEED, AUCTION), Candidate(found.winners, found.proof), standing
+        job.terms, job.bids, (SEED, AUCTION), ProposedSolution(found.winners, found.proof), standing
     )
     assert verdict is not None
     assert verdict.better
@@ -68,14 +70,14 @@ async def test_what_the_process_finds_is_taken_as_a_solution(tmp_path: Path) -> 
 
 async def test_a_job_that_is_nonsense_fails_and_leaves_nothing(tmp_path: Path) -> None:
     job = make_job("l3", 8, 10, ENOUGH)
-    broken = Job(AUCTION, b"", job.terms, job.bids[:1] * 2, -1)
+    broken = SolverJob(AUCTION, b"", job.terms, job.bids[:1] * 2, -1)
     twice = broken.bids[0]
     assert twice is broken.bids[1]
     found = await solve_apart(broken, tmp_path)  # no work: greedy, one of two equal bidders' bids
     assert len(found.winners) <= 2
     outside = AuctionBid(twice.bidder, 0, (BundleBid(b"\x3f", 1),), 0)
     with pytest.raises(SolverFailed):
-        await solve_apart(Job(AUCTION, b"", job.terms, (outside,), 1), tmp_path)
+        await solve_apart(SolverJob(AUCTION, b"", job.terms, (outside,), 1), tmp_path)
     assert list(tmp_path.iterdir()) == []
 
 

@@ -14,18 +14,18 @@ from protocols.memory import documents_text
 from protocols.memory.documents import (
     PRESENT,
     AuthoredOperation,
-    Count,
-    Document,
-    Entry,
+    CounterAddition,
+    MapEntry,
     Put,
+    SharedDocument,
     decode_operation,
 )
-from protocols.memory.documents_text import Anchor, Splice, Stretch
+from protocols.memory.documents_text import Splice, Stretch, TextAnchor
 
 
 class Writer:
     def __init__(self, name):
-        self.name, self.held, self.document = name.encode(), {}, Document()
+        self.name, self.held, self.document = name.encode(), {}, SharedDocument()
 
     @property
     def text(self):
@@ -73,9 +73,9 @@ def read_plainly(operations):
     def read(place):
         for _, id_ in sorted(places.get(place, ())):
             for i, letter in enumerate(splices[id_].text):
-                yield from read(Anchor(id_, i, False))
+                yield from read(TextAnchor(id_, i, False))
                 yield from letter * ((id_, i) not in gone)
-                yield from read(Anchor(id_, i, True))
+                yield from read(TextAnchor(id_, i, True))
 
     return "".join(read(None))
 
@@ -109,7 +109,7 @@ def test_four_partitioned_writers_lose_nothing_and_end_equal(steps):
             deleted |= set(before[start:end])
             seen.append(writer.text)
         elif verb == "count":
-            writer.do(Count("n", x - y))
+            writer.do(CounterAddition("n", x - y))
             total += x - y
         elif verb == "put":
             writer.put("map", str(x % 2), str(y) if y % 4 else None)
@@ -123,14 +123,14 @@ def test_four_partitioned_writers_lose_nothing_and_end_equal(steps):
         assert [c for c in final if c in text] == [c for c in text if c in final]
     assert writers[0].document.counters.get("n", 0) == total
     random.Random(len(steps)).shuffle(operations)
-    stepwise = Document()
+    stepwise = SharedDocument()
     for count, each in enumerate(operations, 1):
         stepwise.add([each])
         assert stepwise.get_text("t").value == read_plainly(operations[:count])
-    for other in (stepwise, Document(operations), *(each.document for each in writers)):
+    for other in (stepwise, SharedDocument(operations), *(each.document for each in writers)):
         assert describe(other) == describe(writers[0].document)
     honest = [each.operation for each in operations if each.author != b"d"]
-    closed = Document(each for each in operations if each.author != b"d").get_text("t").value
+    closed = SharedDocument(each for each in operations if each.author != b"d").get_text("t").value
     theirs = {c for each in honest if isinstance(each, Splice) for c in each.text}
     assert theirs - deleted <= set(closed) <= theirs
 
@@ -145,7 +145,7 @@ def test_splices_that_no_editor_would_make_merge_as_defined(seed):
 
     for _ in range(40):
         count = chance.randrange(3) if operations else 0
-        anchors = tuple(Anchor(*choose(), chance.random() < 0.5) for _ in range(count))
+        anchors = tuple(TextAnchor(*choose(), chance.random() < 0.5) for _ in range(count))
         deleted = tuple(Stretch(*choose(), chance.randrange(5)) for _ in range(count // 2 * 2))
         text = "".join(chr(chance.randrange(256, 4096)) for _ in range(chance.randrange(4)))
         operations.append(
@@ -153,7 +153,7 @@ def test_splices_that_no_editor_would_make_merge_as_defined(seed):
         )
     if seed % 2:
         chance.shuffle(operations)
-    document = Document()
+    document = SharedDocument()
     for end in range(2, 38, 2):
         document.add(operations[end - 2 : end])
         text = document.texts["t"]
@@ -219,7 +219,7 @@ def test_closing_undoes_an_author_and_keeps_what_others_built_on_it():
     eve.put("map", "k", "666")
     meet(ann, eve)
     ann.splice(6, 0, "two ")
-    ann.document = Document(each for each in ann.held.values() if each.author == b"ann")
+    ann.document = SharedDocument(each for each in ann.held.values() if each.author == b"ann")
     assert (ann.text, ann.values("map", "k")) == ("one two three", ["1"])
 
 
@@ -227,7 +227,7 @@ def test_places_that_do_not_exist_harm_nothing():
     ann = Writer("ann")
     first = ann.splice(0, 0, "abc")
     ann.do(Splice("t", (Stretch(first, 2, 1), Stretch(first, 2, 999)), (), ""))
-    ann.do(Splice("t", (), (Anchor(first, 3, True), Anchor(bytes(32), 0, False)), "x"))
+    ann.do(Splice("t", (), (TextAnchor(first, 3, True), TextAnchor(bytes(32), 0, False)), "x"))
     assert ann.text in ("abx", "xab")
     with pytest.raises(IndexError, match="up to 3, got 2 to 4"):
         ann.splice(2, 2, "")
@@ -235,11 +235,11 @@ def test_places_that_do_not_exist_harm_nothing():
 
 def test_a_long_chain_needs_no_recursion():
     ids = [n.to_bytes(32) for n in range(5001)]
-    chain = (Splice("t", (), (Anchor(each, 0, True),), "x") for each in ids)
+    chain = (Splice("t", (), (TextAnchor(each, 0, True),), "x") for each in ids)
     operations = [
         AuthoredOperation(id_, b"a", each) for id_, each in zip(ids[1:], chain, strict=False)
     ]
-    assert Document(operations).texts["t"].value == "x" * 5000
+    assert SharedDocument(operations).texts["t"].value == "x" * 5000
 
 
 @pytest.mark.parametrize(
@@ -258,7 +258,7 @@ def test_a_long_chain_needs_no_recursion():
 )
 def test_a_value_that_is_not_plain_json_is_refused(kind, key, value):
     with pytest.raises(InvalidBytes):
-        decode_operation(schema.encode(Put("f", kind, (Entry(key, value, ()),))))
+        decode_operation(schema.encode(Put("f", kind, (MapEntry(key, value, ()),))))
 
 
 def test_an_insertion_at_each_link_of_a_long_chain_costs_no_quadratic_work():
@@ -269,13 +269,15 @@ def test_an_insertion_at_each_link_of_a_long_chain_costs_no_quadratic_work():
         return trace
 
     def hang(first, count, text):
-        splices = (Splice("t", (), (Anchor(n.to_bytes(32), 0, True),), text) for n in range(count))
+        splices = (
+            Splice("t", (), (TextAnchor(n.to_bytes(32), 0, True),), text) for n in range(count)
+        )
         return [
             AuthoredOperation(n.to_bytes(32), b"a", each) for n, each in enumerate(splices, first)
         ]
 
     for count in (100, 800):
-        document, later = Document(hang(1, count, "x")), hang(1_000, count, "y")
+        document, later = SharedDocument(hang(1, count, "x")), hang(1_000, count, "y")
         lines.append(0)
         former = sys.gettrace()
         sys.settrace(trace)
@@ -283,5 +285,5 @@ def test_an_insertion_at_each_link_of_a_long_chain_costs_no_quadratic_work():
             document.add(later)
         finally:
             sys.settrace(former)
-        assert describe(document) == describe(Document(hang(1, count, "x") + later))
+        assert describe(document) == describe(SharedDocument(hang(1, count, "x") + later))
     assert lines[1] < 12 * lines[0]

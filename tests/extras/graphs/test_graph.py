@@ -3,7 +3,7 @@
 import pytest
 
 from protocols.extras.graphs.graph import File, GraphError, choose_budget, count_most, read_graph
-from protocols.extras.graphs.inputs import Inputs, Job, join, split
+from protocols.extras.graphs.inputs import GraphWithFiles, Inputs, join, split
 
 WORK = {"capability": "c"}
 TEXT = {**WORK, "text": "t"}
@@ -97,7 +97,7 @@ def test_a_result_that_is_taken_as_it_stands_needs_no_copy():
         "d": {**WORK, "from": "c", "each": "line", "most": 3},
     }
     outputs = {name: [name.encode() * 32] for name in steps}
-    inputs = Inputs(Job(read_graph({"step": steps}), {}), lambda name: outputs[name])
+    inputs = Inputs(GraphWithFiles(read_graph({"step": steps}), {}), lambda name: outputs[name])
     assert [inputs.find_whole((name, 0)) for name in "abcd"] == [None, b"a" * 32, None, None]
     contents = {b"a" * 32: b"1", b"b" * 32: b"2", b"c" * 32: b"x\ny"}
     assert inputs.list_blobs(("c", 0)) == {b"a" * 32, b"b" * 32}

@@ -8,7 +8,7 @@ from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from node.extras.graphs.opener import TaskOpener
 from protocols.extras.graphs.graph import count_most, read_graph
 from protocols.extras.graphs.receipt import share_cost
-from protocols.extras.graphs.walk import FEES, Item, Opening, Progress, Walk
+from protocols.extras.graphs.walk import FEES, GraphWalk, Opening, StepItem, WalkProgress
 from protocols.ledger.operations.operation import Transfer
 from tests.ledger.rules.town import Town
 
@@ -19,12 +19,14 @@ GRAPH = read_graph({"step": {"a": STEP}})
 
 def begin():
     """A walk that has signed for a pack of four items and a single task, and was restarted."""
-    walk = Walk(GRAPH, count_most(GRAPH, {}), Progress(1_000))
+    walk = GraphWalk(GRAPH, count_most(GRAPH, {}), WalkProgress(1_000))
     walk.set_count("a", 6)
     taken = walk.take(COSTS, FEE, room={"a": 5})
     walk.sign(Opening(b"signed", 0, FEE, tuple(taken), (4, 1)), [b"input"] * 5)
     stored = msgspec.msgpack.encode(walk.progress)
-    walk = Walk(GRAPH, count_most(GRAPH, {}), msgspec.msgpack.decode(stored, type=Progress))
+    walk = GraphWalk(
+        GRAPH, count_most(GRAPH, {}), msgspec.msgpack.decode(stored, type=WalkProgress)
+    )
     walk.resume()
     return walk, walk.progress.openings[0]
 
@@ -56,7 +58,7 @@ def test_the_items_of_a_refused_pack_wait_for_tasks_of_their_own():
 
 def test_notes_from_before_packs_are_read():
     stored = msgspec.msgpack.encode(["open", 1, 5, 0, b"task", 7, b"in", b"", "", False])
-    assert msgspec.msgpack.decode(stored, type=Item).number is None
+    assert msgspec.msgpack.decode(stored, type=StepItem).number is None
     stored = msgspec.msgpack.encode([b"signed", 0, 1, [["a", 0], ["a", 1]]])
     assert msgspec.msgpack.decode(stored, type=Opening).list_tasks() == [(("a", 0),), (("a", 1),)]
 
@@ -71,7 +73,7 @@ async def test_a_graph_leaves_the_fees_for_the_keys_of_encrypted_tasks(monkeypat
     me, each = town.keys["alice"], COSTS["a"] + FEES * FEE
     away = town.state.stake.get(me, "free") - FEE - 2 * each
     town.run(town.sign("alice", Transfer(town.keys["bob"], away)))
-    walk = Walk(GRAPH, count_most(GRAPH, {}), Progress(1_000))
+    walk = GraphWalk(GRAPH, count_most(GRAPH, {}), WalkProgress(1_000))
     walk.set_count("a", 2)
     run = SimpleNamespace(walk=walk, paused_until=0, order=SimpleNamespace(works=COSTS))
     run.wait, run.supplies = lambda _: None, {}

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from protocols.extras.graphs.graph import choose_budget, count_most, read_graph
-from protocols.extras.graphs.walk import ENDED, FEES, TOO_DEAR, Opening, Progress, Walk
+from protocols.extras.graphs.walk import ENDED, FEES, TOO_DEAR, GraphWalk, Opening, WalkProgress
 
 FEE = 1
 ROUNDS_MAX = 2_000
@@ -60,7 +60,7 @@ class World:
         return self.tasks[task]
 
 
-class Run:
+class WalkDriver:
     def __init__(self, random, trouble, extra):
         self.random, self.world = random, World(random, trouble)
         self.graph = read_graph(draw_graph(random))
@@ -68,13 +68,13 @@ class Run:
         self.costs = {name: 2 * step.budget for name, step in self.graph.step.items()}
         most = {name: cost + FEES * FEE for name, cost in self.costs.items()}
         budget = choose_budget(self.graph, self.counts, most) + extra
-        self.walk = Walk(self.graph, self.counts, Progress(budget))
+        self.walk = GraphWalk(self.graph, self.counts, WalkProgress(budget))
         self.nonce = 0
 
     def restart(self):
         data = msgspec.msgpack.encode(self.walk.progress)
-        progress = msgspec.msgpack.decode(data, type=Progress)
-        self.walk = Walk(self.graph, self.counts, progress)
+        progress = msgspec.msgpack.decode(data, type=WalkProgress)
+        self.walk = GraphWalk(self.graph, self.counts, progress)
         self.walk.resume()
 
     def perhaps_restart(self):
@@ -138,7 +138,7 @@ class Run:
 )
 def test_every_walk_ends_within_its_budget_and_pays_once(seed, trouble, extra, cancels):
     random = Random(seed)
-    run = Run(random, trouble, extra)
+    run = WalkDriver(random, trouble, extra)
     for _ in range(ROUNDS_MAX):
         run.step()
         if cancels and random.random() < 0.1:
@@ -158,7 +158,7 @@ def test_every_walk_ends_within_its_budget_and_pays_once(seed, trouble, extra, c
 
 def make(document, budget):
     graph = read_graph(document)
-    return Walk(graph, count_most(graph, {}), Progress(budget))
+    return GraphWalk(graph, count_most(graph, {}), WalkProgress(budget))
 
 
 def test_a_retry_that_the_budget_has_no_room_for_ends_the_graph():

@@ -15,10 +15,10 @@ from hypothesis import strategies as st
 from econode.schemas.jobs import JobOrder, JobReport
 from node.extras.hooks import courier, post
 from node.extras.hooks.book import open_hooks
-from node.extras.hooks.records import Target
+from node.extras.hooks.records import HookTarget
 from node.extras.hooks.schemas import HookOrder
 from node.problem import Problem
-from node.schemas.events import Start, list_events
+from node.schemas.events import StreamStart, list_events
 from node.schemas.log import Gap, LogEntry, LogPage
 from node.tasks.jobs.service import Jobs
 from tests.waiting import until
@@ -59,7 +59,7 @@ class FakeLog:
             await self.more.wait()
 
     def list_ids(self, topics=("tasks",)):
-        found = [e for entry in self.entries for e in list_events(entry, topics, Start(0))]
+        found = [e for entry in self.entries for e in list_events(entry, topics, StreamStart(0))]
         return [event.id for event in found]
 
 
@@ -320,7 +320,7 @@ async def test_retry_after_is_waited_for_and_410_ends_the_sending(receiver):
     log.grow(2)
     receiver.statuses = [429, 200, 410]
     known = {"name": "a", "topics": ("tasks",), "committee": "main", "secret": b"s"}
-    one = courier.Courier(Target(url=receiver.url, created_ms=0, position=0, **known), note)
+    one = courier.Courier(HookTarget(url=receiver.url, created_ms=0, position=0, **known), note)
     begun = trio.current_time()
     with trio.fail_after(30):
         await one.run(lambda _: log)

@@ -10,9 +10,9 @@ from identity import schema
 from protocols.ledger.briefs.briefer import Briefer
 from protocols.ledger.briefs.content import BriefedEntry, HistoryPage, MemberAnswer
 from protocols.ledger.briefs.excerpt import Excerpt
-from protocols.ledger.briefs.follower import Follower
+from protocols.ledger.briefs.follower import BriefFollower
 from protocols.ledger.briefs.messages import WantBriefs, split
-from protocols.pbft.pool import Request
+from protocols.pbft.pool import VerifiedOperation
 from protocols.router import decode_frame, encode_frame
 from protocols.step import Send
 
@@ -22,7 +22,7 @@ PAGE_ENTRIES = 3
 class Light:
     def __init__(self, star, key):
         self.key, self._star = key, star
-        self.follower, self.excerpt = Follower(star.state.committee, key), Excerpt()
+        self.follower, self.excerpt = BriefFollower(star.state.committee, key), Excerpt()
         self.facts, self.gaps, self.state = [], [], None
 
     def take_updates(self):
@@ -63,7 +63,7 @@ class Star:
         self.head = entry.header.hash()
         self._buyers |= {x.task: x.requester for x in facts if isinstance(x, TaskOpened)}
         self.entries.append((entry, facts))
-        requests = [Request(x.digest, x.signer, x.operation, x.digest) for x in ordered]
+        requests = [VerifiedOperation(x.digest, x.signer, x.operation, x.digest) for x in ordered]
         for member, briefer in self.briefers.items():
             self._post(member, briefer.note_batch(self.head, requests, entry, facts))
         self.deliver()

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from crdt.facts import TaskEnded, decode_fact
-from devnet.sim.market.crowd import Crowd
+from devnet.sim.market.crowd import HonestMarket
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from identity import schema
@@ -15,7 +15,7 @@ from identity.errors import InvalidBytes
 from protocols.ledger.briefs import content, messages
 from protocols.ledger.briefs.content import Brief, extract_account, extract_market
 from protocols.ledger.briefs.messages import Reassembler, Subscribed, TellLight, split
-from protocols.ledger.briefs.polls import Poll
+from protocols.ledger.briefs.polls import PeerQuery
 from protocols.ledger.operations.operation import Transfer
 from tests.extras.light.star import Star, make_digest
 
@@ -70,7 +70,7 @@ def test_in_brawls_each_light_node_has_the_duties_and_credits_of_the_whole_state
 @pytest.fixture
 def crowd():
     """A market of seven workers; its first worker and its buyer have light nodes."""
-    crowd = Crowd()
+    crowd = HonestMarket()
     crowd.workers = crowd.hire([(20_000, 100 + number) for number in range(7)])
     crowd.star = star = Star(crowd.state)
     crowd.on_facts = lambda facts: star.note_batch((), facts)
@@ -243,7 +243,7 @@ def test_a_long_brief_comes_in_parts_and_is_dropped_if_one_is_lost(monkeypatch):
 
 
 def test_a_poll_takes_only_the_items_that_two_members_gave():
-    poll = Poll([b"a", b"b", b"c"], 2, 0)
+    poll = PeerQuery([b"a", b"b", b"c"], 2, 0)
     poll.hear(b"a", (b"true", b"invented", b"invented"))
     poll.hear(b"stranger", (b"invented",))
     poll.hear(b"a", (b"invented",))

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from devnet.sim.market.crowd import Crowd
+from devnet.sim.market.crowd import HonestMarket
 from node.ledger.audit.prune import prune_excerpts
 from node.ledger.excerpts import ExcerptStore
 from node.ledger.ledger import Ledger
@@ -21,7 +21,7 @@ def _list_updates(monkeypatch):
         take(light)
 
     monkeypatch.setattr(Light, "take_updates", note)
-    crowd = Crowd()
+    crowd = HonestMarket()
     star = Star(crowd.state)
     crowd.on_facts = lambda facts: star.note_batch((), facts)
     star.add(crowd.buyer)

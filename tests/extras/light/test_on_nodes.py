@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 import econode
-from devnet.scripted_model import Script
+from devnet.scripted_model import ModelScript
 from devnet.scripted_model import serving as run_model
 from node.problem import Problem
 from node.routes import core
@@ -173,7 +173,7 @@ def test_a_light_node_without_an_offer_sells_a_model_to_another(town, tmp_path):
     assert town.buyer.econode("stake", "bond", 10_000).code == 0
     assert town.worker.econode("peers", "--allow", town.buyer.peer_id).code == 0
     with (
-        run_model(Script(models=("small",))) as server,
+        run_model(ModelScript(models=("small",))) as server,
         Serving(town.buyer, tmp_path, "--openai", server.url),
         connect(town.worker, "small") as client,
     ):

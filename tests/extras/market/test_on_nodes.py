@@ -7,7 +7,7 @@ import pytest
 
 from node.extras.market import routes as market_routes
 from node.extras.market.schemas import VariableReport, VariableValue
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.problem import Problem
 from tests.system.conftest import PATIENT
 from tests.system.network import Network, wait_until
@@ -19,7 +19,7 @@ QUICK = msgspec.structs.replace(
     price_interval_ms=2_000,
     variable_report_ms=120_000,  # it ends early: all speak
 )
-CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
+CAPABILITY = CapabilityConfig(name="count", kind="command", target=["wc", "-c"])
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from crdt.facts import Rejected
 from identity.keys import PrivateKey
 from node.agents.commitments import count_commitments
-from node.extras.market.reporter import Reporter
+from node.extras.market.reporter import VariableReporter
 from node.ledger.ledger import Ledger
 from node.problem import Problem
 from node.schemas.refusals import Rejection
@@ -29,7 +29,7 @@ TERMS = make_variable("rate")
 ASKED = Variable(ID, KEY.public, TERMS, 1, 100, stage="report")
 
 
-class Place:
+class ReporterPlace:
     """A committee's state with one variable, and an account that keeps what it is given."""
 
     def __init__(self, ledger: Ledger, refuses: bool = False) -> None:
@@ -74,7 +74,7 @@ async def open_ledger(folder):
         yield ledger
 
 
-async def act(reporter: Reporter, is_done: Callable[[], object]) -> None:
+async def act(reporter: VariableReporter, is_done: Callable[[], object]) -> None:
     """Run it until that is so, and then through one more look."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(reporter.run)
@@ -86,13 +86,13 @@ async def act(reporter: Reporter, is_done: Callable[[], object]) -> None:
 
 async def test_a_restarted_node_opens_what_it_sealed(tmp_path):
     async with open_ledger(tmp_path) as ledger:
-        place = Place(ledger)
-        before = Reporter(place)
+        place = ReporterPlace(ledger)
+        before = VariableReporter(place)
         await before.keep(ASKED, 800_000)
         await before.keep(ASKED, 800_000)  # again is no other report
         place.seal(before.compute_seal(ASKED, 800_000))
         assert len(await ledger.read_reports_open(count_max=10)) == 1
-        await act(Reporter(place), lambda: place.submitted)
+        await act(VariableReporter(place), lambda: place.submitted)
         (opened,) = place.submitted
         assert (opened.variable, opened.round, opened.objective_ppm) == (ID, 1, 800_000)
         expected = compute_report_commitment(
@@ -103,10 +103,10 @@ async def test_a_restarted_node_opens_what_it_sealed(tmp_path):
 
 async def test_a_node_that_is_a_little_behind_opens_its_report(tmp_path):
     async with open_ledger(tmp_path) as ledger:
-        place = Place(ledger)
+        place = ReporterPlace(ledger)
         place.seat.catch_up.is_behind = lambda: True
         place.chain.get_time_ms, place.estimate_agreed_ms = lambda: 0, lambda: 1_000
-        reporter = Reporter(place)
+        reporter = VariableReporter(place)
         await reporter.keep(ASKED, 5)
         place.seal(reporter.compute_seal(ASKED, 5))
         await act(reporter, lambda: place.submitted)
@@ -123,7 +123,7 @@ async def test_a_node_that_is_a_little_behind_opens_its_report(tmp_path):
     ],
 )
 def test_a_stop_waits_for_its_own_report_that_is_soon_due(stage, report, count):
-    place = Place(None)
+    place = ReporterPlace(None)
     place.shown = [replace(ASKED, stage=stage, deadline_ms=60_000, reports=(report,))]
     place.books = SimpleNamespace(auctions={}, tasks={})
     place.is_banned, place.estimate_agreed_ms = lambda _: False, lambda: 0
@@ -132,8 +132,8 @@ def test_a_stop_waits_for_its_own_report_that_is_soon_due(stage, report, count):
 
 async def test_notes_go_with_the_term(tmp_path):
     async with open_ledger(tmp_path) as ledger:
-        place = Place(ledger)
-        reporter = Reporter(place)
+        place = ReporterPlace(ledger)
+        reporter = VariableReporter(place)
         await reporter.keep(ASKED, 5)
         place.shown = [replace(ASKED, round=2, stage="auction")]
         await act(reporter, lambda: not reporter._notes)
@@ -145,8 +145,8 @@ async def test_notes_go_with_the_term(tmp_path):
 
 async def test_only_the_seal_that_was_ordered_is_opened_and_a_refusal_is_the_end(tmp_path):
     async with open_ledger(tmp_path) as ledger:
-        place = Place(ledger, refuses=True)
-        reporter = Reporter(place)
+        place = ReporterPlace(ledger, refuses=True)
+        reporter = VariableReporter(place)
         await reporter.keep(ASKED, 1)
         await reporter.keep(ASKED, 2)
         place.seal(reporter.compute_seal(ASKED, 2))
@@ -157,7 +157,7 @@ async def test_only_the_seal_that_was_ordered_is_opened_and_a_refusal_is_the_end
 async def test_reports_are_bounded(tmp_path, monkeypatch):
     async with open_ledger(tmp_path) as ledger:
         monkeypatch.setattr("node.extras.market.reporter.OPEN_MAX", 1)
-        reporter = Reporter(Place(ledger))
+        reporter = VariableReporter(ReporterPlace(ledger))
         await reporter.keep(ASKED, 1)
         with pytest.raises(Problem, match="not yet revealed"):
             await reporter.keep(ASKED, 2)
@@ -166,8 +166,8 @@ async def test_reports_are_bounded(tmp_path, monkeypatch):
 async def test_a_variable_that_opens_during_a_look_waits_for_the_next_one(tmp_path, monkeypatch):
     younger = replace(ASKED, id=bytes([4] * 32))
     async with open_ledger(tmp_path) as ledger, trio.open_nursery() as nursery:
-        place = Place(ledger)
-        reporter = Reporter(place)
+        place = ReporterPlace(ledger)
+        reporter = VariableReporter(place)
         await reporter.keep(ASKED, 5)
         place.shown = []  # its last term has ended
         wait = ledger.wait_room

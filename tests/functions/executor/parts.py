@@ -3,7 +3,7 @@
 from econode.functions.dispatcher import Dispatcher
 from econode.functions.results.endings import CallCompleter
 from econode.functions.results.review import Review
-from econode.functions.scheduling.model import Policy, Stage
+from econode.functions.scheduling.model import ItemStage, Policy
 
 
 def make_endings(folder, cache=None, arrivals=None, *, trusted=(), workers=0):
@@ -13,5 +13,5 @@ def make_endings(folder, cache=None, arrivals=None, *, trusted=(), workers=0):
 
 def send(call, endings):
     """Submit a call as one that a seller has."""
-    endings.dispatcher.submit(call, Stage.IN_TASK)
+    endings.dispatcher.submit(call, ItemStage.IN_TASK)
     return call

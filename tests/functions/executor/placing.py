@@ -4,8 +4,8 @@ from math import inf
 
 from econode.functions import explaining
 from econode.functions.scheduling import home, sampling, sending
-from econode.functions.scheduling.checking import Checking
-from econode.functions.scheduling.model import Placement
+from econode.functions.scheduling.checking import JobChecks
+from econode.functions.scheduling.model import AllowedMachines
 from econode.functions.scheduling.records import Records
 
 
@@ -15,18 +15,18 @@ def send_calls_away(patch=setattr, *, after=0):
     taken = []
 
     def start_only_needed(state):
-        is_pinned = any(x.placement is Placement.HOME and x.waiting for x in state.workloads)
+        is_pinned = any(x.placement is AllowedMachines.HOME and x.waiting for x in state.workloads)
         if (state.local_only or is_pinned or len(taken) < after) and start_next(state):
             taken.append(True)
             return True
         return False
 
     def count_all(_, workload, worth_s):
-        may_leave = workload.placement is Placement.ANYWHERE and len(taken) >= after
+        may_leave = workload.placement is AllowedMachines.ANYWHERE and len(taken) >= after
         return len(workload.waiting) if may_leave else 0
 
     if not after:  # else an early check would give the result of each lone call
-        patch(Checking, "draw_first", lambda *_: None)
+        patch(JobChecks, "draw_first", lambda *_: None)
     patch(Records, "draw_sample", lambda *_: [])
     # Without a local run to time them, calls seem long at a loaded seller, and get no first check.
     patch(sampling, "_ROUNDS_MIN", 0)

@@ -11,10 +11,10 @@ import numpy as np
 import pytest
 
 from econode.formats.file_list import NamedFile
-from econode.functions.capture.offer import Offer
+from econode.functions.capture.offer import FileSupplier
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.capture.programs import Options, Programs
-from econode.functions.capture.store import Store
+from econode.functions.capture.programs import CaptureOptions, Programs
+from econode.functions.capture.store import ScratchStore
 from econode.functions.local.own_machine import OwnWorker
 from econode.functions.progress import Warner
 from econode.functions.results.decoding import decode_result
@@ -30,7 +30,7 @@ def buyer(tmp_path):
         return NamedFile(os.urandom(32), uploaded[-1], path.name)
 
     def run_away(call):
-        Offer(OfferRules(), store).supply(call)
+        FileSupplier(OfferRules(), store).supply(call)
         reply = decode_result(call, worker.check(call, Path))
         return reply.error or reply.value
 
@@ -38,9 +38,9 @@ def buyer(tmp_path):
         return bound((expression, names), {})
 
     uploaded = []
-    store = Store(put, tmp_path)
+    store = ScratchStore(put, tmp_path)
     worker = OwnWorker(tmp_path)
-    programs = Programs(Options(), store, Warner())
+    programs = Programs(CaptureOptions(), store, Warner())
     bound = programs.bind(eval, {}, is_steady=True)
     yield SimpleNamespace(make_call=make_call, run_away=run_away, uploaded=uploaded)
     worker.close()
@@ -55,7 +55,7 @@ def test_a_call_that_stays_uploads_nothing_and_leaves_no_file(buyer, tmp_path):
 
 def test_large_contents_are_named_by_their_hash_and_kept_once(tmp_path, monkeypatch):
     monkeypatch.setattr("econode.functions.capture.store._LARGE_BYTES", 100)
-    store = Store(None, tmp_path)
+    store = ScratchStore(None, tmp_path)
     contents = [bytes(100) + bytes([last]) for last in (0, 1, 0, 2, 3, 4, 5, 1)]
     stored = [store.write_temporary(data, "value.pickle") for data in contents]
     for data, (file, path) in zip(contents, stored, strict=True):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from econode import FunctionFailed, values
-from econode.functions.calls import Outcome
+from econode.functions.calls import FunctionOutcome
 from econode.functions.capture.offer_listing import list_offered
 from econode.functions.capture.offer_rules import make_offer_rules
 from econode.functions.results.arrivals import FileSaver
@@ -51,7 +51,7 @@ def end(folder, left=None, returned=None, *, runs_here=False, trusted=(), told=N
     notes = {"left": left or {}, "attached": [(name, False) for name in returned]}
     notes |= {"watched": True, **(told or {})}
     body = values.encode((RETURNED, files, notes), files.index)
-    endings.end(call, Outcome(body, files, "spot", "ab", "worker"))
+    endings.end(call, FunctionOutcome(body, files, "spot", "ab", "worker"))
     return call
 
 

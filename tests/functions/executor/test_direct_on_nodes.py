@@ -23,7 +23,7 @@ from econode.formats.direct_packs import SUBPROTOCOL
 from econode.functions import explaining
 from econode.functions.local.own_machine import OwnWorker
 from econode.functions.remote.partners import PATH
-from econode.functions.scheduling.idleness import Idle, Idleness
+from econode.functions.scheduling.idleness import Idleness, IdleShare
 from econode.functions.scheduling.records import Records
 from econode.functions.scheduling.sampling import Sampling
 from tests.functions.executor.placing import send_calls_away
@@ -296,7 +296,7 @@ def test_an_idle_partner_is_named_as_commands_name_it(node, open_pool, monkeypat
 
     peer = next(iter(list_sellers(node)))
     monkeypatch.setattr(explaining, "REPORTED_JOB_SECONDS_MIN", 0)
-    monkeypatch.setattr(Idleness, "list_idle", lambda _: [Idle(0.9, peer, f"{peer} is slow")])
+    monkeypatch.setattr(Idleness, "list_idle", lambda _: [IdleShare(0.9, peer, f"{peer} is slow")])
     assert f" …{peer[-8:]} was 90% idle" in read_remark()
     node.ask("PUT", "/v1/names", body={"peer_id": peer, "name": "bob"})
     try:

@@ -30,36 +30,36 @@ from econode.client.transport import finish
 from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
 from econode.formats.file_list import NamedFile, encode_with_files
 from econode.formats.pack_format import REJECTED, encode_results
-from econode.functions.calls import Call, Delivery, Outcome, Program
+from econode.functions.calls import FunctionCall, FunctionOutcome, PickledFunction, SellerResult
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.capture.programs import Options, Programs
-from econode.functions.capture.store import Store
+from econode.functions.capture.programs import CaptureOptions, Programs
+from econode.functions.capture.store import ScratchStore
 from econode.functions.local.own_machine import OwnWorker
 from econode.functions.local.own_pool import OwnPool, PoolOptions
 from econode.functions.local.runs import OwnRuns
 from econode.functions.local.shared_copies import SharedCopy
 from econode.functions.mapping import zip_arguments
-from econode.functions.pickling import Packer
+from econode.functions.pickling import ValuePacker
 from econode.functions.progress import Warner
 from econode.functions.remote.direct import DirectSender
 from econode.functions.remote.downloads import Downloads
-from econode.functions.remote.market import Market
+from econode.functions.remote.market import TaskMarket
 from econode.functions.remote.packs import decode_responses
-from econode.functions.remote.purse import Purse
+from econode.functions.remote.purse import ExecutorPurse
 from econode.functions.remote.tasks import TaskRunner
-from econode.functions.remote.watcher import Watcher
-from econode.functions.results.cache import Cache, InputLocation
+from econode.functions.remote.watcher import TaskWatcher
+from econode.functions.results.cache import InputLocation, ResultCache
 from econode.functions.results.decoding import decode_result
 from econode.functions.results.disputes import Disputes
 from econode.functions.results.intake import Intake
-from econode.functions.results.notes import Notes, OutputReplayer
+from econode.functions.results.notes import CallNotes, OutputReplayer
 from econode.functions.results.tolerances import Tolerances
 from econode.functions.scheduling.actions import StartRun
 from econode.functions.scheduling.events import Cause, Returned
-from econode.functions.scheduling.model import Placement, Stage
+from econode.functions.scheduling.model import AllowedMachines, ItemStage
 from econode.functions.scheduling.records import Records
 from econode.runtime.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
-from econode.tasks.record import JobRecord
+from econode.tasks.record import JobAttempt
 from tests.functions.executor.parts import make_endings, send
 from tests.waiting import wait_until
 
@@ -78,7 +78,9 @@ class Gone:
 def make_call(folder, function=int):
     (folder / CODE.name).write_bytes(cloudpickle.dumps(function))
     data = encode_with_files([CODE], pickle.dumps(((), {})))
-    return Call(Program(CODE, CODE, frozenset(), runs_here=True), data, {CODE: folder / CODE.name})
+    return FunctionCall(
+        PickledFunction(CODE, CODE, frozenset(), runs_here=True), data, {CODE: folder / CODE.name}
+    )
 
 
 def make_intake(folder, endings, node=None, tolerances=EXACT):
@@ -92,8 +94,8 @@ def doubt(call, endings, output=None):
 
 def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeypatch):
     monkeypatch.setattr("econode.functions.remote.tasks.AWAY_SECONDS_MAX", 0)
-    endings, purse, call = make_endings(tmp_path), Purse(), make_call(tmp_path)
-    market, record = Market(Gone(), {}), JobRecord(Gone())
+    endings, purse, call = make_endings(tmp_path), ExecutorPurse(), make_call(tmp_path)
+    market, record = TaskMarket(Gone(), {}), JobAttempt(Gone())
     direct = DirectSender(Gone(), market, endings.dispatcher, purse, record, None, True)
     network = TaskRunner(
         Gone(), market, make_intake(tmp_path, endings), purse, direct, record, dict
@@ -124,10 +126,10 @@ def test_a_slow_file_delays_only_its_call_which_then_runs_again(tmp_path, monkey
     slow, quick = (send(make_call(tmp_path), endings) for _ in range(2))
     for call, files in ((slow, [CODE]), (quick, [])):
         call.program.runs_here = False
-        intake.take([(call, Delivery(files, SEVEN, "spot", "ab", "worker"))], 0.0)
+        intake.take([(call, SellerResult(files, SEVEN, "spot", "ab", "worker"))], 0.0)
     assert quick.future.result(0) == 7
     monkeypatch.setattr("econode.functions.remote.downloads.WAIT_SECONDS", 0)
-    wait_until(lambda: slow.stage is Stage.WAITING, "the end of the wait", 10)
+    wait_until(lambda: slow.stage is ItemStage.WAITING, "the end of the wait", 10)
     assert "did not deliver a file" in str(recwarn[0].message)
     assert endings.dispatcher.scheduler.list_banned() == ["worker"]
 
@@ -135,9 +137,9 @@ def test_a_slow_file_delays_only_its_call_which_then_runs_again(tmp_path, monkey
 @pytest.mark.parametrize(
     ("runs_here", "is_unreachable", "poll_s", "polls", "expected"),
     [
-        (False, True, 5, 6_000, Outcome),
-        (True, True, 1, 120, Outcome),
-        (True, False, 30_000, 1, Outcome),
+        (False, True, 5, 6_000, FunctionOutcome),
+        (True, True, 1, 120, FunctionOutcome),
+        (True, False, 30_000, 1, FunctionOutcome),
         (True, True, 1, 200, Error),
     ],
     ids=["only seller", "short outage", "own sleep", "dead seller"],
@@ -157,7 +159,7 @@ def test_an_outage_is_not_withholding(
     monkeypatch.setattr("econode.functions.remote.downloads.time", clock)
     monkeypatch.setattr("econode.functions.remote.downloads.Node", MagicMock())
     send(make_call(tmp_path), endings).program.runs_here = runs_here
-    result = Delivery([CODE], SEVEN, "spot", "", "worker")
+    result = SellerResult([CODE], SEVEN, "spot", "", "worker")
     Downloads(node, endings).fetch(result, lambda: True, outcomes.append)
     wait_until(lambda: outcomes, "the end of the download", 30)
     assert isinstance(outcomes[0], expected)
@@ -174,7 +176,7 @@ def test_a_failure_at_a_seller_does_not_end_a_call_that_runs_here(tmp_path):
     call = send(make_call(tmp_path), endings)
     endings.dispatcher.tell(Returned(call, Cause.FAILED, OSError("its task failed")))
     endings.fail(call, OSError("its task was not reproducible"))
-    assert (call.future.done(), call.stage) == (False, Stage.AT_HOME)
+    assert (call.future.done(), call.stage) == (False, ItemStage.AT_HOME)
 
 
 RACED = """
@@ -203,7 +205,7 @@ def race(tmp_path, bind):
         wait_until(lambda: pid.exists() and pid.read_text(), "the program", 30)
         program = psutil.Process(int(pid.read_text()))
         body = values.encode((RETURNED, 7, {"left": {"out.txt": b"theirs"}, "watched": True}))
-        endings.end(call, Outcome(body, (), "spot", "ab", "worker"))
+        endings.end(call, FunctionOutcome(body, (), "spot", "ab", "worker"))
         return call.future, program
 
     make_call = bind(RACED)
@@ -235,7 +237,7 @@ def test_tasks_are_polled_whatever_ends_the_event_stream():
         async def follow(self, *_, **__):
             yield "event", {}
 
-    watcher = Watcher(Garbled(), threading.Condition())
+    watcher = TaskWatcher(Garbled(), threading.Condition())
     watcher.add("ab", 0)
     wait_until(lambda: watcher.pop_updated() == {"ab"}, "a poll", 10)
 
@@ -264,20 +266,22 @@ def test_a_full_disk_is_not_the_functions_result(tmp_path):
 
 
 def test_a_cache_that_cannot_be_written_loses_no_result(tmp_path):
-    cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
+    cache, call = ResultCache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
     cache._execute("PRAGMA query_only = ON")
     endings = make_endings(tmp_path, cache)
     with pytest.warns(UserWarning, match="cannot be written"):
         cache.record_task(call, InputLocation("ab", 0, 1))
-    endings.end(send(call, endings), Outcome(SEVEN, (), "spot", "ab", "worker"))
+    endings.end(send(call, endings), FunctionOutcome(SEVEN, (), "spot", "ab", "worker"))
     cache.close()
     assert call.future.result(0) == 7
 
 
 def test_the_cache_gives_no_result_of_an_avoided_account(tmp_path):
     call = make_call(tmp_path)
-    trusting, wary = (Cache(tmp_path / "cache", "spot", 0.0, x) for x in (["other"], ["worker"]))
-    trusting.store(call, Outcome(SEVEN, (), "spot", "ab", "worker"))
+    trusting, wary = (
+        ResultCache(tmp_path / "cache", "spot", 0.0, x) for x in (["other"], ["worker"])
+    )
+    trusting.store(call, FunctionOutcome(SEVEN, (), "spot", "ab", "worker"))
     assert (trusting.find(call).body, wary.find(call)) == (SEVEN, None)
     trusting.close()
     wary.close()
@@ -285,8 +289,8 @@ def test_the_cache_gives_no_result_of_an_avoided_account(tmp_path):
 
 @pytest.mark.parametrize("checks", ["spot", "spot_by_buyer"])
 def test_a_cached_result_keeps_its_checks_until_its_seller_is_forgotten(tmp_path, checks):
-    cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
-    cache.store(call, Outcome(SEVEN, (), checks, "ab", "worker"))
+    cache, call = ResultCache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
+    cache.store(call, FunctionOutcome(SEVEN, (), checks, "ab", "worker"))
     assert cache.find(call).checks == checks
     cache.invalidate_seller("worker")
     assert cache.find(call) is None
@@ -295,7 +299,7 @@ def test_a_cached_result_keeps_its_checks_until_its_seller_is_forgotten(tmp_path
 
 def test_a_workers_traceback_is_cut(tmp_path):
     body = values.encode((RAISED, "KeyError", "KeyError", "", "x" * 9 * TEXT_CHARS_MAX))
-    error = decode_result(make_call(tmp_path), Outcome(body))[1]
+    error = decode_result(make_call(tmp_path), FunctionOutcome(body))[1]
     assert len(str(error.__cause__)) < 2 * TEXT_CHARS_MAX
 
 
@@ -311,7 +315,7 @@ def test_an_array_that_an_iterator_changes_travels_anew(tmp_path):
 
     buffer, table, stored, seen = np.zeros(10_000), np.full(10_000, 9), [], {}
     for args in zip_arguments([repeat(table), refill()], seen):
-        Packer(store).pack(args, seen)
+        ValuePacker(store).pack(args, seen)
     assert stored == [9, 0, 1, 2]
 
 
@@ -319,7 +323,7 @@ def test_a_warm_process_tells_a_changed_class_from_its_earlier_one(monkeypatch):
     def dump(**members):
         kind = enum.Enum("Side", members, module="__main__")
         monkeypatch.setattr(sys.modules["__main__"], "Side", kind, raising=False)
-        return Packer(None).dump(kind.LEFT)
+        return ValuePacker(None).dump(kind.LEFT)
 
     first, second = dump(LEFT=1, RIGHT=2), dump(LEFT=2, RIGHT=1)
     assert dump(LEFT=1, RIGHT=2) == first
@@ -330,8 +334,8 @@ def test_a_warm_process_tells_a_changed_class_from_its_earlier_one(monkeypatch):
 
 def test_pickles_of_sets_are_equal_under_any_hash_seed():
     dump = (
-        "from econode.functions.pickling import Packer; words = set('abcdefg');"
-        " print(Packer(None).dump(lambda x: x in {'h', 'i', 'j'} or x in words))"
+        "from econode.functions.pickling import ValuePacker; words = set('abcdefg');"
+        " print(ValuePacker(None).dump(lambda x: x in {'h', 'i', 'j'} or x in words))"
     )
     found = {
         subprocess.check_output([sys.executable, "-c", dump], env={"PYTHONHASHSEED": x})
@@ -345,7 +349,7 @@ _WORDS += ("start", "update", "import", "overflow")
 _PARTS = st.sampled_from(_WORDS) | st.integers() | st.none() | st.sampled_from([b"\x1b[2J", SEVEN])
 _ROWS = st.lists(st.lists(_PARTS, max_size=6).map(tuple), max_size=4)
 _NOTES = st.dictionaries(
-    st.sampled_from(Notes._fields),
+    st.sampled_from(CallNotes._fields),
     _ROWS | st.lists(_PARTS) | st.dictionaries(_PARTS, _PARTS) | st.tuples(_PARTS, _PARTS),
 )
 
@@ -359,7 +363,7 @@ def test_a_strangers_notes_change_no_result_and_stay_in_their_folder(notes):
         endings = make_endings(Path(folder, "out"))
         body = values.encode((RETURNED, 7, notes))
         call.context = call.context._replace(folder=f"{folder}/program")
-        endings.end(send(call, endings), Outcome(body, (), "spot", "ab", "x"))
+        endings.end(send(call, endings), FunctionOutcome(body, (), "spot", "ab", "x"))
         assert isinstance(call.future.exception(0), FunctionFailed) or call.future.result() == 7
         assert set(os.listdir(folder)) <= {CODE.name, "out", "program"}
     assert "\x1b" not in printed.getvalue()
@@ -375,9 +379,11 @@ def bind(tmp_path, monkeypatch):
     def bind(source, works_along=True, **options):
         Path("users_module.py").write_text(f"import os, sys\n{source}")
         monkeypatch.syspath_prepend(tmp_path)
-        store = Store(put, tmp_path)
+        store = ScratchStore(put, tmp_path)
         pools.append(pool := OwnPool(PoolOptions(), store.keep, OfferRules(), True))
-        programs = Programs(Options(**options), store, Warner(), pool if works_along else None)
+        programs = Programs(
+            CaptureOptions(**options), store, Warner(), pool if works_along else None
+        )
         bound = programs.bind(importlib.import_module("users_module").f, {})
 
         def make_call(*args):
@@ -401,7 +407,7 @@ def test_a_settled_call_is_not_run_again_with_the_rest_of_its_pack(tmp_path):
     other[1].disputed = False
     with pytest.warns(UserWarning, match="wrong result"):
         Disputes(endings, tmp_path, EXACT, False)._resolve(OwnWorker(tmp_path), [settled, other])
-    assert [x.stays_home for x in endings.dispatcher.list_calls(Stage.WAITING)] == [True, False]
+    assert [x.stays_home for x in endings.dispatcher.list_calls(ItemStage.WAITING)] == [True, False]
 
 
 def test_a_listener_that_raises_gives_no_call_the_result_of_another(tmp_path, bind):
@@ -429,7 +435,7 @@ def test_the_cache_notices_what_was_absent_and_has_come(tmp_path, monkeypatch, b
     endings, call = make_endings(tmp_path), bind(f"def f(): return {look}")()
     with pytest.warns(UserWarning, match=r"(?i)reads .*scale"):
         endings.end(send(call, endings), kept, is_new=False)
-    assert (call.future.done(), call.stage) == (False, Stage.WAITING)
+    assert (call.future.done(), call.stage) == (False, ItemStage.WAITING)
 
 
 def test_the_original_of_a_shared_file_cannot_be_truncated(tmp_path, bind):
@@ -454,17 +460,17 @@ def test_a_key_from_the_environment_does_not_travel_beside_a_setting(monkeypatch
 def test_a_strangers_exception_cannot_unfold_a_range(tmp_path):
     notes = {"error": ("builtins:ValueError", values.encode((range(2), {})))}
     body = values.encode((RAISED, "ValueError", "ValueError", "(0, 1)", "", notes))
-    assert decode_result(make_call(tmp_path), Outcome(body)).error.args == ("(0, 1)",)
+    assert decode_result(make_call(tmp_path), FunctionOutcome(body)).error.args == ("(0, 1)",)
 
 
 def test_nothing_more_is_bought_until_a_failed_call_is_tried_at_home(tmp_path):
     endings = make_endings(tmp_path)
     failed = send(make_call(tmp_path), endings)
     body = values.encode((RAISED, "OSError", "OSError", "no", ""))
-    endings.end(failed, Outcome(body, (), "spot", "ab", "worker"))
-    assert (failed.program.placement, failed.stays_home) == (Placement.ON_HOLD, True)
-    endings.end(failed, Outcome(body))  # the function's own error
-    assert failed.program.placement is Placement.ANYWHERE
+    endings.end(failed, FunctionOutcome(body, (), "spot", "ab", "worker"))
+    assert (failed.program.placement, failed.stays_home) == (AllowedMachines.ON_HOLD, True)
+    endings.end(failed, FunctionOutcome(body))  # the function's own error
+    assert failed.program.placement is AllowedMachines.ANYWHERE
 
 
 def sample(folder, monkeypatch, *replies):
@@ -473,10 +479,13 @@ def sample(folder, monkeypatch, *replies):
     monkeypatch.setattr(Records, "draw_sample", lambda *_, **__: [])
     monkeypatch.setattr(Records, "choose", lambda _, pairs: pairs[0])
     endings = make_endings(folder, workers=1)
-    program = Program(CODE, CODE, frozenset(), runs_here=False)
+    program = PickledFunction(CODE, CODE, frozenset(), runs_here=False)
     pairs = []
     for reply in replies:
-        call, result = make_call(folder), Delivery([], values.encode(reply), "accepted", "ab", "x")
+        call, result = (
+            make_call(folder),
+            SellerResult([], values.encode(reply), "accepted", "ab", "x"),
+        )
         call.program = program
         pairs.append((send(call, endings), result))
     with closing(OwnRuns([OwnWorker(folder)], endings, lambda _: None)):

@@ -7,7 +7,7 @@ import pytest
 
 from econode.client.transport import finish
 from econode.errors import NotRunning
-from econode.tasks.scheduler import Capacity, Pace, Scheduler
+from econode.tasks.scheduler import SchedulingOptions, TaskAllowance, TaskScheduler
 from econode.work import make_feeder
 from tests.client.responses import OPENED
 from tests.system.network import ROOT
@@ -30,12 +30,12 @@ def test_each_input_gets_a_task_or_its_fault_after_a_failed_upload(inputs):
     feeder, parcels = make_feeder(Returning(), "echo", inputs, {}, None), []
     while feeder.has_more:
         with suppress(NotRunning):
-            parcels += finish(feeder.advance(Capacity(1, 3)))
+            parcels += finish(feeder.advance(TaskAllowance(1, 3)))
     assert [item.given for each in parcels for item in each.inputs] == inputs
 
 
 def test_only_the_tasks_package_writes_a_schedulers_fields():
-    fields, written = set(vars(Scheduler(Pace()))), []
+    fields, written = set(vars(TaskScheduler(SchedulingOptions()))), []
     for path in (*ROOT.glob("econode/**/*.py"), *ROOT.glob("node/**/*.py")):
         if path.parent != ROOT / "econode/tasks" and "scheduler" in (text := path.read_text()):
             written += [

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from econode.errors import FunctionFailed
-from econode.functions.calls import Outcome
+from econode.functions.calls import FunctionOutcome
 from econode.functions.results.large_values import restore_value
 from econode.runtime import replies
 from econode.runtime.function_call import Attachments
@@ -20,7 +20,9 @@ def sent(request, tmp_path, monkeypatch):
     attach = Attachments()
     head = replies.encode_head([bytes(2_000), 0.1, Path("plot.png")], attach, (), bytes)
     whole = replies.encode_reply(head, {"output": [("stdout", b"hello")]}, attach, request.param)
-    return b"".join(whole), Outcome(b"".join(replies.store_if_large(whole, attach)), attach.files)
+    return b"".join(whole), FunctionOutcome(
+        b"".join(replies.store_if_large(whole, attach)), attach.files
+    )
 
 
 def test_the_reply_is_restored_exactly(sent):

@@ -5,8 +5,8 @@ from types import ModuleType
 
 import pytest
 
-from econode.functions.capture.programs import Options, Programs
-from econode.functions.capture.store import Store
+from econode.functions.capture.programs import CaptureOptions, Programs
+from econode.functions.capture.store import ScratchStore
 from econode.functions.progress import Warner
 from tests.functions.executor.parts import make_endings
 from tests.functions.executor.test_faults import make_call
@@ -30,7 +30,7 @@ def test_a_call_knows_the_variable_that_its_code_names(
     monkeypatch.setenv("UNIT", "mg")
     monkeypatch.setitem(sys.modules, "__main__", script := ModuleType("__main__"))
     exec(source, vars(script))
-    programs = Programs(Options(variables=sent), Store(None, tmp_path), Warner())
+    programs = Programs(CaptureOptions(variables=sent), ScratchStore(None, tmp_path), Warner())
     assert programs.bind(script.f, {})((1,), {}).unsent_variable == expected
 
 

@@ -9,13 +9,13 @@ import pytest
 from econode import values
 from econode.errors import NotReproducible
 from econode.formats.file_list import encode_with_files
-from econode.functions.calls import Delivery
+from econode.functions.calls import SellerResult
 from econode.functions.local.own_machine import OwnWorker
 from econode.functions.local.runs import OwnRuns
 from econode.functions.results.disputes import Disputes
 from econode.functions.results.tolerances import choose_tolerances
 from econode.functions.scheduling.records import Records
-from econode.functions.scheduling.roster import Roster
+from econode.functions.scheduling.roster import SellerRoster
 from econode.machine.package_index import MACHINE
 from econode.runtime.function_call import RETURNED
 from tests.functions.executor.parts import make_endings, send
@@ -26,7 +26,7 @@ from tests.functions.executor.test_faults import EXACT, SEVEN, doubt, make_call,
 def blamed(monkeypatch):
     peers = []
     monkeypatch.setattr(Records, "note_failed", lambda _, peer, **__: peers.append(peer))
-    monkeypatch.setattr(Roster, "ban", lambda _, peer, *__: peers.append(peer))
+    monkeypatch.setattr(SellerRoster, "ban", lambda _, peer, *__: peers.append(peer))
     return peers
 
 
@@ -35,7 +35,7 @@ def check(folder, function, claimed):
     endings = make_endings(folder, workers=1)
     call = make_call(folder, function)
     call.program.runs_here = False
-    result = Delivery([], values.encode((RETURNED, claimed)), "accepted", "ab", "seller")
+    result = SellerResult([], values.encode((RETURNED, claimed)), "accepted", "ab", "seller")
     intake = make_intake(folder, endings, tolerances=choose_tolerances(None, "other"))
     with closing(OwnRuns([OwnWorker(folder)], endings, lambda _: None)):
         intake.take([(send(call, endings), result)], 0.0)

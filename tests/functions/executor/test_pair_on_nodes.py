@@ -17,7 +17,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from econode.client.caller import Caller
+from econode.client.caller import ApiCaller
 from tests.functions.executor.whereabouts import make_is_at
 from tests.functions.native.seller import needs_landlock
 from tests.system.network import RealNode
@@ -223,26 +223,26 @@ def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch, l
     async def lose_once(self, method, path, *given, **named):
         answer = await send(self, method, path, *given, **named)
         if method != "GET" and path == lost:
-            monkeypatch.setattr(Caller, "send", send)
+            monkeypatch.setattr(ApiCaller, "send", send)
             raise econode.NoAnswer("lost", path, named.get("key"))
         return answer
 
-    send = Caller.send
-    monkeypatch.setattr(Caller, "send", lose_once)
+    send = ApiCaller.send
+    monkeypatch.setattr(ApiCaller, "send", lose_once)
     with open_pool() as pool:
         assert pool.submit(abs, -3).result(30) == 3
-    assert Caller.send is send
+    assert ApiCaller.send is send
 
 
 def test_a_call_whose_paid_result_cannot_be_fetched_runs_again(open_pool, monkeypatch):
     async def refuse_once(self, method, path, *given, **named):
         if path.endswith("/result"):
-            monkeypatch.setattr(Caller, "send", send)
+            monkeypatch.setattr(ApiCaller, "send", send)
             raise econode.Refused(503, "result-unavailable", "none delivered it", "", "")
         return await send(self, method, path, *given, **named)
 
-    send = Caller.send
-    monkeypatch.setattr(Caller, "send", refuse_once)
+    send = ApiCaller.send
+    monkeypatch.setattr(ApiCaller, "send", refuse_once)
     with pytest.warns(UserWarning, match="although they were paid"), open_pool() as pool:
         assert pool.submit(abs, -3).result(30) == 3
 

@@ -5,12 +5,12 @@ from concurrent.futures import CancelledError
 import pytest
 
 from econode.functions.calls import CallFuture
-from econode.functions.progress import Progress, warn
+from econode.functions.progress import ExecutorProgress, warn
 from tests.waiting import wait_until
 
 
 def test_the_bar_makes_way_for_a_warning_and_counts_no_cancelled_call_as_done(capsys):
-    progress, futures = Progress(lambda: "0 credits"), [CallFuture() for _ in range(4)]
+    progress, futures = ExecutorProgress(lambda: "0 credits"), [CallFuture() for _ in range(4)]
     for future in futures:
         progress.follow(future)
     wait_until(lambda: "0/4" in capsys.readouterr().err, "the bar", 10)
@@ -28,7 +28,7 @@ def test_the_bar_makes_way_for_a_warning_and_counts_no_cancelled_call_as_done(ca
 
 def test_the_bar_ends_its_line_before_the_last_result_can_be_read(capsys):
     future = CallFuture()
-    Progress(lambda: f"readable: {future.done()}").follow(future)
+    ExecutorProgress(lambda: f"readable: {future.done()}").follow(future)
     wait_until(lambda: "0/1" in capsys.readouterr().err, "the bar", 10)
     future.set_result(1)
     assert capsys.readouterr().err.endswith("readable: False\n")

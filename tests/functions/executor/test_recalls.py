@@ -6,10 +6,10 @@ import pytest
 
 from econode import values
 from econode.errors import NotReproducible
-from econode.functions.calls import Call, Outcome, Program
+from econode.functions.calls import FunctionCall, FunctionOutcome, PickledFunction
 from econode.functions.scheduling.actions import Recall
 from econode.functions.scheduling.events import Reserved, SellerBanned
-from econode.functions.scheduling.model import BY_BUYER, Stage
+from econode.functions.scheduling.model import BY_BUYER, ItemStage
 from econode.runtime.function_call import RETURNED
 from tests.functions.executor.parts import make_endings, send
 from tests.functions.executor.test_faults import CODE
@@ -17,23 +17,29 @@ from tests.functions.executor.test_faults import CODE
 pytestmark = pytest.mark.filterwarnings("ignore:worker bob gave a wrong result")
 
 
-class Job:
+class RecallingJob:
     def __init__(self, folder):
         self.endings = make_endings(folder)
         self.dispatcher = self.endings.dispatcher
-        self.program = Program(CODE, CODE, frozenset(), runs_here=True)
+        self.program = PickledFunction(CODE, CODE, frozenset(), runs_here=True)
 
     def end(self, call, value, seller="", checks=BY_BUYER):
         self.dispatcher.tell(Reserved(call))
         body = values.encode((RETURNED, value))
-        self.endings.end(call, Outcome(body, (), checks, "", seller) if seller else Outcome(body))
+        self.endings.end(
+            call, FunctionOutcome(body, (), checks, "", seller) if seller else FunctionOutcome(body)
+        )
 
     def deliver(self, value, *source, program=None):
-        self.end(call := send(Call(program or self.program, b"", {}), self.endings), value, *source)
+        self.end(
+            call := send(FunctionCall(program or self.program, b"", {}), self.endings),
+            value,
+            *source,
+        )
         return call.future
 
     def run_waiting(self, value):
-        for call in (calls := self.dispatcher.list_calls(Stage.WAITING)):
+        for call in (calls := self.dispatcher.list_calls(ItemStage.WAITING)):
             assert call.stays_home
             self.end(call, value)
         return len(calls)
@@ -41,7 +47,7 @@ class Job:
 
 @pytest.fixture
 def job(tmp_path):
-    return Job(tmp_path)
+    return RecallingJob(tmp_path)
 
 
 def test_unread_results_of_an_outvoted_seller_are_computed_again(job):
@@ -63,7 +69,7 @@ def test_unread_results_of_an_outvoted_seller_are_computed_again(job):
 
 
 def test_a_result_that_was_read_fails_its_functions_calls_until_the_program_knows(job):
-    other = Program(CODE, CODE, frozenset(), runs_here=True)
+    other = PickledFunction(CODE, CODE, frozenset(), runs_here=True)
     assert job.deliver("wrong", "bob").result(0) == "wrong"
     job.dispatcher.take_back(Recall(job.program, None, "it differs"))
     assert job.deliver(1, "bob", program=other).result(0) == 1

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from devnet.sim.pool.market import Market, Result
-from devnet.sim.pool.plan import Plan, SellerPlan
-from devnet.sim.pool.run import Report, run_seeds
-from devnet.sim.pool.world import World
+from devnet.sim.pool.market import SimulatedResult, SimulatedSellers
+from devnet.sim.pool.plan import ExecutorPlan, SellerPlan
+from devnet.sim.pool.run import SchedulerReport, run_seeds
+from devnet.sim.pool.world import SchedulerWorld
 from econode.functions import explaining, scheduling
 from econode.functions.scheduling import actions, checking, home, sampling, state
 from econode.functions.scheduling.model import Fitness
@@ -19,7 +19,7 @@ from econode.functions.scheduling.model import Fitness
 
 def run(seconds, *sellers, **options):
     named = [replace(each, peer=f"{each.kind}{number}") for number, each in enumerate(sellers)]
-    return World(Plan(tuple(seconds), tuple(named), **options)).run()
+    return SchedulerWorld(ExecutorPlan(tuple(seconds), tuple(named), **options)).run()
 
 
 def seller(kind="honest", **more):
@@ -52,7 +52,7 @@ run_seed_without_defect = cache(run_seed)
 
 def sum_up(reports):
     """Join the reports of single seeds, up to the first with a violation."""
-    total = Report()
+    total = SchedulerReport()
     for report in reports:
         total.over_home |= report.over_home
         total.violations |= report.violations
@@ -77,10 +77,10 @@ def attach_without_holding(check, batch, result):
 DEFECTS = {
     "no first check": (sampling.Sampling, "choose_first_checker", lambda *_, **__: None),
     "results are not held": (checking, "_attach", attach_without_holding),
-    "lost calls are forgotten": (state.State, "retry", lambda *_: None),
+    "lost calls are forgotten": (state.SchedulerState, "retry", lambda *_: None),
     "stalls are waited for": (home, "_find_repeat", lambda *_: None),
-    "any vote passes": (checking.Checking, "_decide", lambda self, x: not self._pass(x, 0)),
-    "allowances ignore the budget": (Market, "fit_allowance", lambda _, x: x.allowance_s),
+    "any vote passes": (checking.JobChecks, "_decide", lambda self, x: not self._pass(x, 0)),
+    "allowances ignore the budget": (SimulatedSellers, "fit_allowance", lambda _, x: x.allowance_s),
 }
 
 
@@ -141,7 +141,7 @@ def test_the_first_check_can_be_any_call_of_the_first_wave():
 def test_a_long_first_check_does_not_hold_short_results():
     for seed in range(10):
         world = run([500, 1], seller(slots=2, passed=99), seed=seed)
-        assert next(at for at, x in world.log if isinstance(x, actions.Release)) < 3
+        assert next(at for at, x in world.log if isinstance(x, actions.ReleaseResult)) < 3
 
 
 @pytest.mark.parametrize(("kind", "runs", "seconds"), [("honest", 1, 28), ("stalls", 2, 55)])
@@ -196,7 +196,7 @@ def test_a_known_seller_that_begins_to_lie_is_reported_once_any_run_differs():
 
 def test_two_sellers_that_differ_give_no_result_and_nobody_is_outvoted():
     world = run([0.01] * 2, seller("lies"), seller(), workers=0)
-    assert not any(isinstance(each, Result) for each in world.ends.values())
+    assert not any(isinstance(each, SimulatedResult) for each in world.ends.values())
     assert world.scheduler.list_banned() == []
 
 
@@ -287,7 +287,7 @@ def test_a_timing_is_studied_once_and_blames_nobody(count, checks, runs_here):
     world = run([0.5] * 400, *sellers, checks=checks, runs_here=runs_here, has_timing=True)
     assert is_right(world)
     assert len(list_studies(world)) == 1
-    assert not list_actions(world, (actions.Distrust, actions.Warn, actions.Dispute))
+    assert not list_actions(world, (actions.Distrust, actions.Warn, actions.DisputeResult))
 
 
 def test_a_timing_hides_no_liar_from_other_sellers():
@@ -303,7 +303,7 @@ def test_a_trusted_seller_delays_a_long_job_only_by_the_study_of_a_difference(co
     world = run(*job, runs_here=True, has_timing=has_timing)
     unchecked_s = run(*job, runs_here=True, checks="none").seconds
     assert world.seconds < 1.01 * unchecked_s + 2 * 3_600 * has_timing
-    assert {each.label for each in list_actions(world, actions.Release)} <= {"trusted"}
+    assert {each.label for each in list_actions(world, actions.ReleaseResult)} <= {"trusted"}
     assert not list_actions(world, actions.Recall)
     assert len({each.check for each in list_actions(world, actions.Compare)}) <= 1
 

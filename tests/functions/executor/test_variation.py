@@ -20,8 +20,8 @@ import pytest
 
 from econode import values
 from econode.errors import NotReproducible
-from econode.functions.calls import Delivery, Outcome
-from econode.functions.local.own_machine import Interrupted, OwnWorker
+from econode.functions.calls import FunctionOutcome, SellerResult
+from econode.functions.local.own_machine import LocalRunInterrupted, OwnWorker
 from econode.functions.local.runs import OwnRuns
 from econode.functions.results.archives import unpack
 from econode.functions.results.variation import compare_files, compare_values, find_variation, study
@@ -100,7 +100,9 @@ RANDOM = {
 
 def learn(folder, first, second):
     call = make_call(folder)
-    call.program.variation = find_variation(call, Outcome(first), Outcome(second), 1e-9)
+    call.program.variation = find_variation(
+        call, FunctionOutcome(first), FunctionOutcome(second), 1e-9
+    )
     return call.program
 
 
@@ -165,7 +167,7 @@ def check(folder, function, claimed):
     endings = make_endings(folder, workers=1)
     call = make_call(folder, function)
     call.program.runs_here = False
-    result = Delivery([], encode(claimed), "accepted", "ab", "seller")
+    result = SellerResult([], encode(claimed), "accepted", "ab", "seller")
     with closing(OwnRuns([OwnWorker(folder)], endings, lambda _: None)):
         make_intake(folder, endings).take([(send(call, endings), result)], 0.0)
         call.future.exception(60)
@@ -256,5 +258,5 @@ def test_a_study_that_shutdown_cuts_short_gives_no_verdict(tmp_path, is_running)
         return outcome
 
     worker.check = check_once
-    with closing(worker), pytest.raises(Interrupted):
+    with closing(worker), pytest.raises(LocalRunInterrupted):
         study(worker, make_call(tmp_path, lambda: 7), make_endings(tmp_path), 0.0)

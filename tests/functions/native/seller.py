@@ -19,19 +19,19 @@ from econode.machine.package_index import MACHINE, PYTHON
 from econode.runtime.function_call import RETURNED
 from econode.runtime.sandbox import append_folder
 from node.agents.work.context import RunContext
-from node.agents.work.executor import Executor, Failed, Limits
+from node.agents.work.executor import CallLimits, CapabilityExecutor, FailedRun
 from node.home.built_in import NATIVE
 from node.home.capability import make_spec
 from node.sandbox.confinement import LANDLOCK_ABI_MIN, read_landlock_abi
 
 SPEC = make_spec(NATIVE)
-LIMITS = Limits(wall_s=60.0, memory_bytes=256 << 20)
+LIMITS = CallLimits(wall_s=60.0, memory_bytes=256 << 20)
 ALICE, BOB = b"a" * 32, b"b" * 32
 needs_landlock = pytest.mark.skipif(read_landlock_abi() < LANDLOCK_ABI_MIN, reason="no Landlock")
 
 
 class Seller:
-    def __init__(self, home: Path, executor: Executor) -> None:
+    def __init__(self, home: Path, executor: CapabilityExecutor) -> None:
         self.home, self.executor = home, executor
         self.store = home / "store"
         self.buyers_folder = ""
@@ -82,7 +82,7 @@ class Seller:
     async def run(self, function, *arguments, buyer=ALICE, **more):
         """What the function returned, or the run's failure."""
         outcome = await self.execute(self.make_items(function, [arguments], **more)[0], buyer)
-        return outcome if isinstance(outcome, Failed) else read_result(outcome.output)
+        return outcome if isinstance(outcome, FailedRun) else read_result(outcome.output)
 
     def list_environments(self) -> set[str]:
         """The packages that are installed, beside cloudpickle."""
@@ -104,7 +104,9 @@ async def selling(folder: Path, workers=1, quota=1 << 30, programs=True, **limit
     home = folder / "home"
     home.mkdir(mode=0o700, exist_ok=True)
     spec = replace(SPEC, programs=programs)
-    executor = Executor([spec], replace(LIMITS, **limits), workers, home / "scratch", home, quota)
+    executor = CapabilityExecutor(
+        [spec], replace(LIMITS, **limits), workers, home / "scratch", home, quota
+    )
     async with trio.open_nursery() as nursery:
         await nursery.start(executor.run)
         yield Seller(home, executor)

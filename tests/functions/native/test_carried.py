@@ -10,12 +10,12 @@ import pytest
 
 from econode.errors import Error
 from econode.formats.file_list import decode_with_files
-from econode.functions.calls import Outcome
-from econode.functions.capture.offer import Offer
+from econode.functions.calls import FunctionOutcome
+from econode.functions.capture.offer import FileSupplier
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.capture.packages import Packages, StoredLock
-from econode.functions.capture.programs import Options, Programs
-from econode.functions.capture.store import Store
+from econode.functions.capture.packages import FunctionPackages, StoredLock
+from econode.functions.capture.programs import CaptureOptions, Programs
+from econode.functions.capture.store import ScratchStore
 from econode.functions.progress import Warner
 from econode.functions.results.decoding import decode_result
 from tests.functions.native.seller import needs_landlock, selling
@@ -44,12 +44,12 @@ def install(tmp_path, index, monkeypatch):
 
 async def call(tmp_path, module):
     async with selling(tmp_path) as seller:
-        store = Store(lambda path: seller.put(path.read_bytes(), path.name), tmp_path)
+        store = ScratchStore(lambda path: seller.put(path.read_bytes(), path.name), tmp_path)
         function = importlib.import_module(module).f
-        made = Programs(Options(), store, Warner()).bind(function, {})((), {})
-        Offer(OfferRules(), store).supply(made)
+        made = Programs(CaptureOptions(), store, Warner()).bind(function, {})((), {})
+        FileSupplier(OfferRules(), store).supply(made)
         body = decode_with_files((await seller.execute(made.data)).output)[1]
-        return decode_result(made, Outcome(body)), seller.list_environments()
+        return decode_result(made, FunctionOutcome(body)), seller.list_environments()
 
 
 @pytest.mark.filterwarnings("ignore:workers get other versions")
@@ -98,5 +98,5 @@ def test_a_package_that_a_library_tries_at_its_import_is_added_before_any_call(i
 
     install("speedups", "1.0", {"speedups.py": ""})
     install("lab", "1.0", {"lab.py": "try: import speedups\nexcept ImportError: pass"})
-    packages = Packages(StoredLock(None, None, frozenset({"lab"})), ["lab"], extend)
+    packages = FunctionPackages(StoredLock(None, None, frozenset({"lab"})), ["lab"], extend)
     assert "speedups" in packages.prepare().packages

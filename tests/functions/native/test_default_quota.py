@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from node.home.config import Storage
-from node.sandbox.packages.environments import Environments, Plan
+from node.sandbox.packages.environments import BuildPlan, Environments
 
 
 async def fill_sparsely(target):
@@ -22,6 +22,6 @@ async def test_two_large_environments_stay(tmp_path, monkeypatch, nursery, free_
     cache = Environments(tmp_path, Storage().environment_bytes_max, trio.lowlevel.checkpoint)
     nursery.start_soon(cache.run)
     for name in "ab":
-        async with cache.hold_folder(name, partial(Plan, {}, fill_sparsely)):
+        async with cache.hold_folder(name, partial(BuildPlan, {}, fill_sparsely)):
             pass
     assert sorted(path.name for path in (tmp_path / "environments").iterdir()) == kept

@@ -12,8 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from econode.formats.file_list import InvalidFileList
-from econode.formats.folder_listing import FOLDER, Entry, encode_member_header, index_bundle
-from econode.machine.folder_layout import Content, DesiredFiles, Layout
+from econode.formats.folder_listing import FOLDER, FolderEntry, encode_member_header, index_bundle
+from econode.machine.folder_layout import DesiredFiles, FileRange, FolderLayout
 from econode.runtime.sandbox import SANDBOX, append_folder, parse_folder_trailer
 from econode.runtime.working_folder import WorkingFolder
 
@@ -25,9 +25,9 @@ def draw_wanted(source, digits):
     for name in NAMES:
         above = os.path.dirname(name)
         if (not above or listing.get(above) == FOLDER) and source.random() < 0.8:
-            listing[name] = source.choice([FOLDER, Entry(1, 1)])
+            listing[name] = source.choice([FOLDER, FolderEntry(1, 1)])
             if listing[name] != FOLDER and source.random() < 0.5:
-                contents[name] = Content(digits, source.randrange(10), 1)
+                contents[name] = FileRange(digits, source.randrange(10), 1)
     return DesiredFiles(listing, contents)
 
 
@@ -42,7 +42,7 @@ def test_random_changes_are_found_and_undone(tmp_path, monkeypatch, seed):
     monkeypatch.chdir(work)
     changes = [os.mkdir, os.remove, shutil.rmtree, lambda name: Path(name).write_text("new")]
     changes.append(lambda name: os.rename(name, source.choice(NAMES)))
-    with closing(Layout(work)) as layout:
+    with closing(FolderLayout(work)) as layout:
         for _ in range(150):
             wanted = draw_wanted(source, digits) if source.random() < 0.5 else layout.wanted
             layout.apply(wanted)
@@ -66,8 +66,8 @@ def test_random_changes_are_found_and_undone(tmp_path, monkeypatch, seed):
 
 
 def test_a_call_costs_no_work_for_files_that_it_leaves_alone(tmp_path, monkeypatch):
-    wanted = DesiredFiles({str(number): Entry(1, 1) for number in range(500)}, {})
-    with closing(Layout(tmp_path)) as layout:
+    wanted = DesiredFiles({str(number): FolderEntry(1, 1) for number in range(500)}, {})
+    with closing(FolderLayout(tmp_path)) as layout:
         layout.apply(wanted)
         (tmp_path / "7").unlink()
         visited, lstat = set(), os.lstat

@@ -14,7 +14,7 @@ from econode.formats.folder_listing import (
     FOLDER,
     LABEL,
     LISTING_NAME,
-    Entry,
+    FolderEntry,
     decode_listing,
     encode_listing,
     make_content_name,
@@ -26,9 +26,9 @@ pytestmark = [needs_landlock, pytest.mark.usefixtures("index")]
 TIME_NS, MIB = 10**18, 1 << 20
 LISTING = {
     "data": FOLDER,
-    "data/a.txt": Entry(1, TIME_NS),
-    "data/b.txt": Entry(2, TIME_NS),
-    "huge.bin": Entry(50 << 30, TIME_NS),
+    "data/a.txt": FolderEntry(1, TIME_NS),
+    "data/b.txt": FolderEntry(2, TIME_NS),
+    "huge.bin": FolderEntry(50 << 30, TIME_NS),
 }
 
 
@@ -103,7 +103,7 @@ async def test_only_the_functions_own_use_of_the_disk_counts(tmp_path):
             with open(name, "r+b") as file:
                 file.write(b"x" * MIB)
 
-    listing = dict.fromkeys("abc", Entry(3 * MIB, 0))
+    listing = dict.fromkeys("abc", FolderEntry(3 * MIB, 0))
     async with selling(tmp_path, file_bytes_max=2 * MIB) as seller:
         large = b"x" * 3 * MIB
         found = await run(seller, lambda: len(Path("a").read_bytes()), {"a": large}, listing)

@@ -6,7 +6,7 @@ import pytest
 
 from econode.errors import Error, Refused
 from econode.functions.remote import market
-from econode.functions.remote.market import NO_SELLER, Market
+from econode.functions.remote.market import NO_SELLER, TaskMarket
 from econode.machine.environments import format_capability_version
 from econode.machine.package_index import MACHINE, PYTHON, PYTHONS
 
@@ -47,12 +47,12 @@ def make_node(offers):
 )
 async def test_the_own_architecture_comes_first_if_it_has_a_seller(own, chosen):
     node = make_node({ABROAD: ["bob", "cy"], OWN: own})
-    assert (await Market(node, {}).open()).capability.endswith(f"@{chosen}")
+    assert (await TaskMarket(node, {}).open()).capability.endswith(f"@{chosen}")
     assert node.wishes == []
 
 
 async def test_sellers_that_are_off_are_awaited_on_their_architecture():
-    sellers = Market(make_node({ABROAD: ["off"]}), {})
+    sellers = TaskMarket(make_node({ABROAD: ["off"]}), {})
     with pytest.raises(Error, match="no seller's machine is connected"):
         await sellers.open()
     assert sellers.machine == FOREIGN
@@ -62,12 +62,12 @@ async def test_a_seller_without_this_python_is_asked_although_others_have_it():
     node = make_node(
         {OWN: ["ann", "bob"], format_capability_version(OTHER, MACHINE): ["ann", "cy"]}
     )
-    await Market(node, {}).open()
+    await TaskMarket(node, {}).open()
     assert node.wishes == [{"capability": f"native@{OWN}", "options": {"avoid": ["ann", "bob"]}}]
 
 
 async def test_calls_wait_for_a_download_but_not_for_ever(monkeypatch):
-    sellers = Market(make_node({format_capability_version(OTHER, FOREIGN): ["ann", "me"]}), {})
+    sellers = TaskMarket(make_node({format_capability_version(OTHER, FOREIGN): ["ann", "me"]}), {})
     with pytest.raises(Error, match="asked to download it: ann") as waiting:
         await sellers.open()
     assert (waiting.value.type, sellers.machine) == (NO_SELLER, FOREIGN)
@@ -78,4 +78,4 @@ async def test_calls_wait_for_a_download_but_not_for_ever(monkeypatch):
 
 async def test_an_earlier_release_is_named_whatever_its_platform():
     with pytest.raises(Error, match=r"older Econode .*\(ann\)"):
-        await Market(make_node({f"{OTHER}-{FOREIGN}-2": ["ann"]}), {}).open()
+        await TaskMarket(make_node({f"{OTHER}-{FOREIGN}-2": ["ann"]}), {}).open()

@@ -13,7 +13,7 @@ from crdt.facts import OfferedCapability
 from econode.agents.calling import RunFailed
 from econode.machine.environments import decode_lock, make_lock
 from econode.machine.package_index import FULL_PYTHON, PYTHON, PYTHONS
-from node.agents.work.health import Health
+from node.agents.work.health import CapabilityHealth
 from node.functions.pythons.service import copy_entry_for
 from node.home.built_in import NATIVE
 from node.home.capability import make_spec
@@ -107,7 +107,7 @@ async def test_downloads_take_room_from_environments(tmp_path):
 
 async def test_a_python_that_is_removed_gets_no_more_work(tmp_path):
     spec = make_spec(copy_entry_for(NATIVE, OWN._replace(executable=str(tmp_path / "gone"))))
-    health = Health([spec], tmp_path)
+    health = CapabilityHealth([spec], tmp_path)
     await health._check_capability(spec.id)
     assert "gone" in health.get_obstacle(spec.id)
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from econode.errors import Error, Refused
-from econode.functions.remote.market import Market
+from econode.functions.remote.market import TaskMarket
 from econode.machine.environments import CAPABILITY_VERSION
 
 PLATFORM = CAPABILITY_VERSION.rpartition("-")[0]
@@ -14,7 +14,7 @@ ENOUGH = {"obstacles": [], "bidders": ["ann", "cy"], "asks": [1, 2], "fees": 1}
 
 
 async def count_sellers(caller):
-    return (await Market(caller, {}).open()).cores
+    return (await TaskMarket(caller, {}).open()).cores
 
 
 def make_caller(plan, version=f"{PLATFORM}-1"):

@@ -16,8 +16,8 @@ from econode.formats.file_list import NamedFile, decode_with_files, encode_with_
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from econode.machine.environments import decode_lock, make_lock
 from econode.runtime.function_call import locate
-from node.agents.work.admission import Admission
-from node.agents.work.executor import Failed
+from node.agents.work.admission import RunAdmission
+from node.agents.work.executor import FailedRun
 from node.agents.work.health import FAILURES_MAX
 from node.agents.work.runners import native as native_runs
 from node.sandbox.control_groups import list_limit_files
@@ -227,7 +227,7 @@ async def test_the_quota_evicts_the_least_used_and_spares_those_in_use(tmp_path,
 
 async def test_a_task_that_needs_a_gpu_is_rejected(tmp_path):
     async with selling(tmp_path) as seller:
-        seller.executor.admission = Admission(Resources(cores=1, gpus=1))
+        seller.executor.admission = RunAdmission(Resources(cores=1, gpus=1))
         context = replace(seller.make_context(), terms=TaskTerms(needs=Needs(gpus=1)))
         item = seller.make_items(tell_pid, [()])[0]
         failed = await seller.executor.execute(SPEC.id, item, context=context)
@@ -236,7 +236,7 @@ async def test_a_task_that_needs_a_gpu_is_rejected(tmp_path):
 
 async def test_thread_pools_have_the_cores_that_the_task_needs(tmp_path):
     async with selling(tmp_path) as seller:
-        seller.executor.admission = Admission(Resources(cores=3))
+        seller.executor.admission = RunAdmission(Resources(cores=3))
         item = seller.make_items(lambda: os.environ["POLARS_MAX_THREADS"], [()])[0]
         for needs, size in ((None, "1"), (Needs(cores=3), "3")):
             context = replace(seller.make_context(), terms=TaskTerms(needs=needs))
@@ -263,5 +263,5 @@ def test_the_limits_of_both_versions_of_control_groups_are_found(memberships, ex
 async def test_an_exception_is_a_result(tmp_path):
     async with selling(tmp_path) as seller:
         outcome = await seller.execute(seller.make_items(lambda: 1 / 0, [()])[0])
-    assert not isinstance(outcome, Failed)
+    assert not isinstance(outcome, FailedRun)
     assert b"ZeroDivisionError" in decode_with_files(outcome.output)[1]

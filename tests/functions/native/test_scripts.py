@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from econode.formats.file_list import decode_with_files
-from econode.functions.calls import Outcome
-from econode.functions.capture.offer import Offer
+from econode.functions.calls import FunctionOutcome
+from econode.functions.capture.offer import FileSupplier
 from econode.functions.capture.offer_rules import OfferRules
-from econode.functions.capture.programs import Options, Programs
-from econode.functions.capture.store import Store
+from econode.functions.capture.programs import CaptureOptions, Programs
+from econode.functions.capture.store import ScratchStore
 from econode.functions.progress import Warner
 from econode.functions.results.decoding import decode_result
 from econode.functions.travelling import run_script
@@ -84,22 +84,22 @@ def make_call(seller, source):
     def put(path):
         return seller.put(path.read_bytes(), path.name)
 
-    store = Store(put, seller.home.parent)
-    programs = Programs(Options(), store, Warner())
+    store = ScratchStore(put, seller.home.parent)
+    programs = Programs(CaptureOptions(), store, Warner())
     files = {name: programs.share(name) for name in GIVEN}
     with warnings.catch_warnings():
         warnings.resetwarnings()
         call = programs.bind(run_script, {})(
             (source, ["job.py", "x"], files["data.txt"], files), {}
         )
-    Offer(OfferRules(), store).supply(call)
+    FileSupplier(OfferRules(), store).supply(call)
     return call
 
 
 async def run(seller, call):
     """The script's result. It leaves nothing unreturned, and its warnings are printed."""
     files, body = decode_with_files((await seller.execute(call.data)).output)
-    outcome = Outcome(body, [seller.find(each) for each in files])
+    outcome = FunctionOutcome(body, [seller.find(each) for each in files])
     reply = decode_result(call, outcome)
     assert (reply.error, reply.notes.left, reply.notes.output) == (None, (), ())
     with _reword_warnings():

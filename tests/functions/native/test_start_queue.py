@@ -2,7 +2,7 @@
 
 import trio
 
-from node.machine.turn import Turn
+from node.machine.turn import PackTurns
 from node.native.start_queue import WAIT_SECONDS_MAX, StartQueue
 
 
@@ -27,7 +27,7 @@ async def test_stalled_and_cancelled_starts_leave_the_width_as_it_was(autojump_c
 
 async def test_a_turn_that_freezes_in_the_queue_lets_others_pass(autojump_clock):
     queue = StartQueue(1)
-    turn = Turn(1)
+    turn = PackTurns(1)
     began = []
     async with trio.open_nursery() as nursery:
         async with queue.admit(None):

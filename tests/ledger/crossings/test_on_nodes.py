@@ -5,14 +5,14 @@ import pytest
 from crdt import log
 from crdt.facts import Exported, TaskOpened
 from crdt.heads import get_head
-from devnet.history import History
+from devnet.history import CommitteeHistory
 from devnet.invariants import check_conservation as check_conservation_of
 from devnet.invariants import check_crossing
 from devnet.ledger_files import read_history
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.ledger.crossings import routes as crossing_routes
 from node.ledger.crossings.schemas import Stage
 from node.ledger.funding_notes import STAGES
@@ -44,7 +44,7 @@ AT_HOME = {
 @pytest.fixture(scope="module")
 def town(tmp_path_factory):
     town = Town(tmp_path_factory.mktemp("crossing"), MEMBERS, OUTSIDE, parameters=PATIENT)
-    count = Capability(name="count", kind="command", target=("wc", "-c"))
+    count = CapabilityConfig(name="count", kind="command", target=("wc", "-c"))
     town.configure(town.nodes[0], {("committees", "follow"): ("work",)})
     for node in list_work(town):
         town.configure(node, AT_HOME, [count])
@@ -66,7 +66,7 @@ def get_free(node: RealNode, committee: str, of: RealNode | None = None) -> int:
     return node.client.at(committee).stake(peer).accounts[0].free
 
 
-def read(town: Town, committee: str) -> History:
+def read(town: Town, committee: str) -> CommitteeHistory:
     """The log of a committee as a node has it that belongs to both."""
     node = town.nodes[3]
     id_ = bytes.fromhex(node.client.at(committee).status().committee)

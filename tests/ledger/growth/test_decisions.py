@@ -6,14 +6,14 @@ from itertools import pairwise
 import pytest
 
 from crdt.facts import CommitteeFormed
-from devnet.sim.market.crowd import CAPABILITY, Crowd
+from devnet.sim.market.crowd import CAPABILITY, HonestMarket
 from devnet.sim.market.parties.party import check_receipt
 from devnet.sim.market.parties.plan import make_key
 from protocols.ledger.growth import buying
 from protocols.ledger.growth.buying import Queue, choose_queue
-from protocols.ledger.growth.consent import Consent, compute_allowance, is_trusted, list_grown
-from protocols.ledger.growth.forming import FORMATION_MS, TURN_MS, Founder
-from protocols.ledger.growth.load import Gauge, Report, count_waiting, merge_reports
+from protocols.ledger.growth.consent import GrowthConsent, compute_allowance, is_trusted, list_grown
+from protocols.ledger.growth.forming import FORMATION_MS, TURN_MS, CommitteeFounder
+from protocols.ledger.growth.load import CommitteeLoad, Gauge, count_waiting, merge_reports
 from protocols.ledger.growth.working import CommitteeChooser, plan_move
 from protocols.ledger.members.committees import derive_founding
 from protocols.ledger.operations.operation import (
@@ -34,24 +34,25 @@ SHARE = BOND + FREE
 
 def consent_of(me, **changes):
     return replace(
-        Consent(me, frozenset([me, *PEERS]), 4 * SHARE, BOND, FREE, 8, QUEUE_MS), **changes
+        GrowthConsent(me, frozenset([me, *PEERS]), 4 * SHARE, BOND, FREE, 8, QUEUE_MS), **changes
     )
 
 
-class Network(Crowd):
+class Network(HonestMarket):
     """A founding committee in which tasks wait, and peers that serve."""
 
     def __init__(self, serving=PEERS, tasks=20):
         super().__init__()
         self.run([(self.buyer, Transfer(key, 100_000)) for key in (*PEERS, STRANGER)])
         self.open(tasks)
-        self.founders = {key: Founder(consent_of(key)) for key in serving}
+        self.founders = {key: CommitteeFounder(consent_of(key)) for key in serving}
         self.said, self.seconds_passed, self.is_long = [], 0, True
 
     def live(self, seconds):
         for _ in range(seconds):
             reports = {
-                x.committee: Report(x.committee, 0, self.is_long) for x in self.state.formed()
+                x.committee: CommitteeLoad(x.committee, 0, self.is_long)
+                for x in self.state.formed()
             }
             plans = [
                 (k, x.plan(self.state, reports, SHARE, 1_000)) for k, x in self.founders.items()
@@ -135,7 +136,7 @@ def test_restarts_between_all_steps_repeat_none():
     network = Network(serving=PEERS[:4])
     network.live(QUEUE_MS // 1_000)
     for _ in range(5):
-        network.founders = {key: Founder(consent_of(key)) for key in PEERS[:4]}
+        network.founders = {key: CommitteeFounder(consent_of(key)) for key in PEERS[:4]}
         network.live(1)
     network.live(60)
     assert len(list(network.state.formed())) == 1
@@ -159,7 +160,7 @@ def test_consent_covers_only_what_the_owner_agreed_to(proposer, changes, is_acce
     terms = {"name": "grown-1", "members": tuple(PEERS[:4]), "bond": BOND, "free": FREE}
     network.run([(proposer, FormCommittee(**{**terms, "duration_ms": FORMATION_MS, **changes}))])
     assert len(network.state.books.proposals) == 1
-    body = Founder(consent_of(PEERS[0])).plan(network.state, {}, SHARE, 1_000)
+    body = CommitteeFounder(consent_of(PEERS[0])).plan(network.state, {}, SHARE, 1_000)
     assert isinstance(body, ConsentCommittee) == is_accepted
 
 
@@ -191,8 +192,12 @@ def test_a_report_ignores_a_peak_a_dip_and_one_liar():
     seen = [gauge.read(state, 1_000).is_long for state in [long] * 6 + [short] * 6]
     assert seen == [False] * 4 + [True] * 7 + [False]
     id_ = long.committee.id
-    reports = [*[Report(id_, 5, False)] * 3, Report(id_, 0, True), Report(bytes(16), 0, True)]
-    assert merge_reports(id_, reports) == Report(id_, 5, False)
+    reports = [
+        *[CommitteeLoad(id_, 5, False)] * 3,
+        CommitteeLoad(id_, 0, True),
+        CommitteeLoad(bytes(16), 0, True),
+    ]
+    assert merge_reports(id_, reports) == CommitteeLoad(id_, 5, False)
     assert merge_reports(id_, reports[-1:]) is None
 
 
@@ -216,7 +221,7 @@ def spread(network, workers, ids, distance):
     )
     counts = [dict.fromkeys(ids, 0)] * 2
     for _ in range(300):
-        reports = {id_: Report(id_, count, False) for id_, count in counts[-2].items()}
+        reports = {id_: CommitteeLoad(id_, count, False) for id_, count in counts[-2].items()}
         for mover in movers:
             own = joined[mover.consent.me]
             due = mover.update_joinable(network.state, reports, own, SHARE, 1_000)
@@ -239,7 +244,7 @@ def test_the_few_workers_that_consent_take_the_room_that_the_others_leave(two):
 
 def test_a_worker_prefers_the_nearer_committee_and_never_takes_one_out_of_reach(two):
     network, workers, (near, far) = two
-    reports = {near: Report(near, 4, False), far: Report(far, 2, False)}
+    reports = {near: CommitteeLoad(near, 4, False), far: CommitteeLoad(far, 2, False)}
     mover = CommitteeChooser(consent_of(workers[0]))
     assert len(mover.update_joinable(network.state, reports, [], SHARE, 10**6)) == 2
     assert mover.choose({near: 5, far: 150}) == near

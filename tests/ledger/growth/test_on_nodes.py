@@ -11,7 +11,7 @@ import pytest
 import econode
 from devnet.invariants import check_conservation, check_crossing
 from devnet.ledger_files import read_history
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.schemas.tasks import TaskRequest
 from protocols.ledger.growth.buying import LUMP_SUM_TASKS
 from tests.system.holder import Holder
@@ -20,11 +20,13 @@ from tests.system.pages import BLOCK, Desk, list_shown
 from tests.system.town import Town
 
 PAGE, GROWN = ROOT / "docs" / "extras" / "growth.md", "grown-1"
-SLOW = Capability(name="word-count", kind="python", target="slow:count")
+SLOW = CapabilityConfig(name="word-count", kind="python", target="slow:count")
 SOURCE = (
     "import time\ndef count(data):\n    time.sleep(0.1)\n    return b'%d' % len(data.split())\n"
 )
-STUCK = Capability(name="stuck", kind="command", target=("sleep", "600"), verification="accepted")
+STUCK = CapabilityConfig(
+    name="stuck", kind="command", target=("sleep", "600"), verification="accepted"
+)
 INPUTS_MAX, LIMIT, FILES = 2_000, 800, 20
 
 

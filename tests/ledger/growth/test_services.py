@@ -11,7 +11,7 @@ import trio
 from crdt.facts import Rejected, TaskTerms
 from devnet.sim.market.crowd import CAPABILITY
 from identity.keys import compute_peer_id
-from node.home.config import Committees, Config, Growth
+from node.home.config import CommitteesConfig, Config, GrowthConfig
 from node.ledger.crossings.funding import Funder
 from node.ledger.growth import chooser
 from node.ledger.growth.chooser import Chooser
@@ -21,12 +21,12 @@ from node.ledger.growth.service import SpreadService
 from node.problem import Problem
 from node.schemas.task_options import TaskOptions
 from node.schemas.tasks import TaskBatch, TaskRequest, TasksSubmitted
-from node.tasks.capability_names import Chosen
+from node.tasks.capability_names import ChosenCapability
 from protocols.agents.price_list import PRICES, encode_prices
 from protocols.agents.strategies import Cost
 from protocols.ledger.growth.buying import IDLE_MS
-from protocols.ledger.growth.forming import Founder
-from protocols.ledger.growth.load import REPORT_LOCATION, Report, encode_load_report
+from protocols.ledger.growth.forming import CommitteeFounder
+from protocols.ledger.growth.load import REPORT_LOCATION, CommitteeLoad, encode_load_report
 from protocols.ledger.operations.operation import Bond, Export, Offer, TaskSpec, Transfer
 from tests.ledger.growth.test_decisions import (
     BOND,
@@ -61,7 +61,7 @@ class Account:
         pass
 
 
-class Place:
+class GrowthPlace:
     def __init__(self, node, name, network):
         self.node, state = node, network.state
         self.name, self.id, self.run = name, state.committee.id, network.run
@@ -89,11 +89,16 @@ class Node:
         there.state = self.network.form()
         there.run([(key, OFFERED) for key in PEERS[:4]])
         there.run([(PEERS[0], Transfer(ME, credits))] if credits else [])
-        self.main, self.grown = Place(self, "main", self.network), Place(self, "grown-1", there)
+        self.main, self.grown = (
+            GrowthPlace(self, "main", self.network),
+            GrowthPlace(self, "grown-1", there),
+        )
         self.main_id, self.places = self.main.id, {x.id: x for x in (self.main, self.grown)}
         peers = tuple(map(compute_peer_id, PEERS))
-        growth = Growth(peers=peers, credits_max=credits_max, bond=BOND, queue_tasks=8, **roles)
-        self.config = Config(growth=growth, committees=Committees(keep_free=FREE))
+        growth = GrowthConfig(
+            peers=peers, credits_max=credits_max, bond=BOND, queue_tasks=8, **roles
+        )
+        self.config = Config(growth=growth, committees=CommitteesConfig(keep_free=FREE))
         self.key, self.sought_peers, self.followed = SimpleNamespace(public=ME), frozenset(), []
         self.follow, self.update_peers = self.followed.append, lambda: None
         keys = (*PEERS, *self.network.members)
@@ -154,7 +159,7 @@ async def test_tasks_go_only_where_the_named_prices_are_enough(terms, committee)
 
 
 async def test_votes_stay_where_their_voters_were_counted(monkeypatch):
-    voted = Chosen(CAPABILITY.id, "exact", form=object())
+    voted = ChosenCapability(CAPABILITY.id, "exact", form=object())
     monkeypatch.setattr(chooser, "choose_for", lambda *_: voted)
     assert await Node(2_500, buy=True).submit() == "main"
 
@@ -195,9 +200,9 @@ async def test_nothing_goes_while_a_transfer_on_its_way_is_not_known(known, allo
 
 def test_no_committee_is_proposed_that_no_credits_could_reach():
     state = Network().state
-    assert Founder(consent_of(PEERS[0])).plan(state, {}, SHARE, 10**6)
+    assert CommitteeFounder(consent_of(PEERS[0])).plan(state, {}, SHARE, 10**6)
     state.books.committee = replace(state.committee, members=state.committee.members[:3])
-    assert Founder(consent_of(PEERS[0])).plan(state, {}, SHARE, 10**6) is None
+    assert CommitteeFounder(consent_of(PEERS[0])).plan(state, {}, SHARE, 10**6) is None
 
 
 async def test_a_refused_sum_is_told_and_neither_awaited_nor_repeated_at_once(
@@ -242,8 +247,8 @@ async def test_a_worker_leaves_a_committee_to_its_strangers_and_takes_the_next(a
     node.network.hire([(1_000, 10)] * 5)
     node.main.run([(ME, Bond(BOND)), (ME, OFFERED)])
     for key, report in (
-        (PEERS[0], Report(node.grown.id, 0, False)),
-        (PEERS[4], Report(other, 1, False)),
+        (PEERS[0], CommitteeLoad(node.grown.id, 0, False)),
+        (PEERS[4], CommitteeLoad(other, 1, False)),
     ):
         node.data[key, *REPORT_LOCATION] = encode_load_report(report)
     assert node.grower.needs_credits_in(node.grown.id)

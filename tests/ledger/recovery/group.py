@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from devnet.founding import found, write_home
 from devnet.manifest import choose_addresses
 from identity.keys import PrivateKey
-from node.home.config import Config, Consensus, Network
+from node.home.config import Config, Consensus, NetworkConfig
 from node.home.folder import Home
 from node.ledger.recovery.waiting import RestoreWait
 from node.maintenance.backup import write_backup
@@ -56,7 +56,7 @@ class Owner:
         await self.group.nursery.start(self._run)
 
     async def _run(self, task_status):
-        network = Network(
+        network = NetworkConfig(
             listen=(self.address,), announce=self.announce, multicast=False, light=self.is_light
         )
         config = Config(network=network, consensus=Consensus(allow_single=True))

@@ -18,18 +18,18 @@ from node.calls.totals import Totals
 from node.extras.hooks.book import HookBook
 from node.extras.hooks.schemas import HookOrder
 from node.grants.book import GrantBook
-from node.grants.records import Hold
+from node.grants.records import CreditHold
 from node.ledger.kept_answers import AnswerStore
 from node.ledger.returns.service import ReturnFlow
 from node.membership.invitations.book import InvitationBook, derive_key
-from node.memory.keeper import Keeper
+from node.memory.keeper import SpaceKeeper
 from node.memory.schemas import SpaceOrder
-from node.memory.service import Memory
+from node.memory.service import MemoryService
 from node.monitoring.partners.usage import UsageBook
 from node.pbft.account import Account
 from node.schemas.tokens import TokenOrder
 from node.services.orders import order, order_fact
-from node.sharing.blocking import Blocking
+from node.sharing.blocking import AccountBlocks
 from node.tasks.jobs.service import Jobs
 from protocols.calls import accounts
 from protocols.calls.rates import MICRO
@@ -115,7 +115,7 @@ async def grants(owner, _):
     book = owner.node.services[GrantBook]
     _, grant = await book.make(TokenOrder("token", "trade", limit=1_000))
     task, ordered = await open_task(owner)
-    hold = Hold(
+    hold = CreditHold(
         operation=ordered.request.digest,
         item=0,
         grant=grant.id,
@@ -189,14 +189,14 @@ async def invitations(owner, _):
 
 
 async def memory(owner, _):
-    await owner.node.services[Keeper].create(SpaceOrder("notes", notes_max=10))
+    await owner.node.services[SpaceKeeper].create(SpaceOrder("notes", notes_max=10))
     yield
-    await owner.node.services[Keeper].change(SpaceOrder("notes", notes_max=20))
+    await owner.node.services[SpaceKeeper].change(SpaceOrder("notes", notes_max=20))
     yield
 
     async def is_rewound():
-        await owner.node.services[Memory].tick()
-        space = owner.node.services[Memory].find("notes")
+        await owner.node.services[MemoryService].tick()
+        space = owner.node.services[MemoryService].find("notes")
         return space.is_current and space.roster.notes_max == 10
 
     await until(is_rewound)
@@ -216,9 +216,9 @@ async def inviters(owner, _):
     yield
     newcomer = PrivateKey.generate().public
     await order(owner.place, Transfer(newcomer, 50))
-    await owner.node.services[Blocking].trace_new()
+    await owner.node.services[AccountBlocks].trace_new()
     yield
-    assert newcomer not in owner.node.services[Blocking].payers
+    assert newcomer not in owner.node.services[AccountBlocks].payers
 
 
 async def idempotency_keys(owner, _):

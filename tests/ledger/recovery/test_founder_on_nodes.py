@@ -10,11 +10,11 @@ from crdt.facts import decode_fact
 from crdt.items import Data
 from identity.keys import compute_peer_id
 from node.ledger.audit.prune import find_target, prune
-from node.ledger.recovery.record import Record, Split, write_record
+from node.ledger.recovery.record import RecoveryRecord, Split, write_record
 from node.ledger.recovery.schemas import AwaitedPartner
 from node.ledger.recovery.splits import Splits
 from node.maintenance.doctor import check_databases
-from node.membership.seats.gate import Gate
+from node.membership.seats.gate import SeatGate
 from node.problem import Problem
 from node.services.orders import order
 from protocols.ledger import splits
@@ -116,7 +116,7 @@ async def test_either_of_two_members_comes_back(tmp_path, restored):
         ann, bob = group.founder, await group.add("bob")
         owner = ann if restored == "founder" else bob
         backup = await owner.back_up()
-        ann.node.services[Gate].decide(bob.key.public, True)
+        ann.node.services[SeatGate].decide(bob.key.public, True)
         await order(bob.place, JoinCommittee(10_000, SUPPORTED))
         await ann.pay(bob, 3)
         await group.level()
@@ -274,7 +274,7 @@ async def test_equal_heads_end_a_split_although_an_empty_batch_differs(tmp_path,
             is_first=True,
             stops=True,
         )
-        write_record(ann.home.path, Record(splits=(split,)))
+        write_record(ann.home.path, RecoveryRecord(splits=(split,)))
         digest = splits.compute_digest
         monkeypatch.setattr(splits, "compute_digest", lambda x: digest(x) * (x.seq != position))
         await ann.start()

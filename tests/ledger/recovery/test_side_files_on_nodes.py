@@ -6,7 +6,7 @@ import traceback
 import pytest
 import trio
 
-from node.feature import Cut
+from node.feature import HistoryCut
 from node.ledger.recovery.record import read_record
 from node.ledger.recovery.side_files import SideFiles, list_rewinders
 from tests.ledger.recovery.group import open_group, until
@@ -34,7 +34,7 @@ async def test_each_file_follows_the_ledger(tmp_path, way, monkeypatch):
 
     rejoins = way in ("rejoin", "refetch")
     if way == "refetch":  # as if the split lay in a pruned part of the log
-        monkeypatch.setattr(Cut, "is_log_whole", is_log_whole)
+        monkeypatch.setattr(HistoryCut, "is_log_whole", is_log_whole)
     async with open_group(tmp_path, bid_phase_ms=600_000) as group:
         ann = group.founder
         await add_silent_seller(ann)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from devnet.sim.friends import EVEN, UNEVEN, Pool, live_year
-from devnet.sim.market.years import Village
+from devnet.sim.friends import EVEN, UNEVEN, FriendsNetwork, live_year
+from devnet.sim.market.years import YearVillage
 from node.home.credits import FOUNDER_FREE, POOL_INVITED, POOL_RETURN_PPM, limit_invitation
 from protocols.ledger import returns
 from protocols.ledger.operations.cells import Prepay
@@ -19,24 +19,24 @@ def plan(pool, key, daily_ppm=POOL_RETURN_PPM, days=1):
 
 @pytest.mark.parametrize("weights", [EVEN, UNEVEN])
 def test_five_friends_keep_32_cores_a_third_busy_for_a_year(weights):
-    year = live_year(Pool(), weights, 1)
+    year = live_year(FriendsNetwork(), weights, 1)
     assert year.first_refusal is None
     assert year.busy == pytest.approx(1 / 3, abs=0.015)
 
 
 def test_they_run_out_without_the_flow_and_at_the_earlier_defaults():
-    assert live_year(Pool(), EVEN, 1, daily_ppm=0).first_refusal
-    assert live_year(Pool(FOUNDER_FREE), EVEN, 1).first_refusal < 7
+    assert live_year(FriendsNetwork(), EVEN, 1, daily_ppm=0).first_refusal
+    assert live_year(FriendsNetwork(FOUNDER_FREE), EVEN, 1).first_refusal < 7
 
 
 def test_an_earlier_network_lasts_with_the_documented_share_and_balances(monkeypatch):
     monkeypatch.setattr("devnet.sim.friends.choose_credits", lambda _: 400_000)
-    assert live_year(Pool(FOUNDER_FREE), EVEN, 1, daily_ppm=200_000).first_refusal is None
+    assert live_year(FriendsNetwork(FOUNDER_FREE), EVEN, 1, daily_ppm=200_000).first_refusal is None
 
 
 @pytest.mark.parametrize("keys", [1, 10])
 def test_more_keys_bring_no_more_credits(keys):
-    pool = Pool()
+    pool = FriendsNetwork()
     seller = pool.invite("seller")
     pool.invite("idle")
     for number in range(keys):
@@ -45,7 +45,7 @@ def test_more_keys_bring_no_more_credits(keys):
 
 
 def test_gifts_and_spent_earnings_are_not_returned():
-    pool = Pool()
+    pool = FriendsNetwork()
     seller = pool.invite("seller")
     assert plan(pool, seller) == 0
     pool.buy(pool.founder, seller, 1_000_000)
@@ -55,7 +55,7 @@ def test_gifts_and_spent_earnings_are_not_returned():
 
 def test_no_default_gives_away_most_of_an_account():
     assert limit_invitation(POOL_INVITED, POOL_INVITED + 1) < POOL_INVITED // 2
-    pool = Pool()
+    pool = FriendsNetwork()
     seller = pool.invite("seller")
     pool.buy(pool.founder, seller, 1_000_000)
     assert plan(pool, seller, days=400) == plan(pool, seller, days=7) < 140_000
@@ -65,7 +65,7 @@ def test_no_default_gives_away_most_of_an_account():
 
 
 def test_an_old_or_pruned_count_returns_nothing_twice_and_goes_on():
-    pool = Pool()
+    pool = FriendsNetwork()
     seller = pool.invite("seller")
     pool.buy(pool.founder, seller, 100_000)
     old = dict(pool.earned[seller.public])
@@ -80,7 +80,7 @@ def test_an_old_or_pruned_count_returns_nothing_twice_and_goes_on():
 
 @pytest.mark.parametrize("is_recounted", [False, True])
 def test_a_buyer_returns_nothing_until_it_sells(is_recounted):
-    pool = Pool()
+    pool = FriendsNetwork()
     seller = pool.invite("seller")
     buyer = pool.invite("buyer")
     pool.buy(buyer, seller, 1_000_000)
@@ -98,7 +98,7 @@ def test_a_buyer_returns_nothing_until_it_sells(is_recounted):
 
 
 def test_payments_for_tasks_count(monkeypatch):
-    village = Village(1, failures_ppm=0, strangers=["buyer"])
+    village = YearVillage(1, failures_ppm=0, strangers=["buyer"])
     earned = {}
     apply = village.fold.apply
 

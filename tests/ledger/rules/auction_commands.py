@@ -23,7 +23,7 @@ from crdt.facts import AuctionBegan, AuctionEnded, Fact
 from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from crdt.facts.market import VariableTerms
 from crdt.facts.solutions import ChosenBundle, LotPrice, SolutionProof
-from protocols.auction.clearing import Outcome
+from protocols.auction.clearing import AuctionOutcome
 from protocols.auction.combinatorial.certificate import FRACTION_BITS
 from protocols.auction.commit_reveal import compute_auction_commitment
 from protocols.auction.verify import verify_auction
@@ -178,7 +178,7 @@ class AuctionCommands(ABC):
             self.auctions[name] = fact.auction
             self.words[fact.auction] = name
         if isinstance(fact, AuctionEnded):
-            assert verify_auction(fact) == Outcome(fact.awards, fact.gap_ppm)
+            assert verify_auction(fact) == AuctionOutcome(fact.awards, fact.gap_ppm)
 
     def tell_struct(self, value: msgspec.Struct) -> str:
         """Bids, bundles and awards in few words."""

@@ -8,7 +8,7 @@ from crdt.log import compute_root
 from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from identity.keys import PrivateKey
 from protocols.agents import spot
-from protocols.agents.findings import Failure, Output
+from protocols.agents.findings import HeldOutput, RunFailure
 from protocols.ledger.operations.operation import Bond, Transfer
 from protocols.ledger.task_rules.packs import summarize_leaves
 from tests.ledger.rules.town import HOUR_MS, Town
@@ -77,20 +77,20 @@ class SpotTown(Town):
     def execute(self, name, task):
         leaves = list(map(self.results.get(name, make_leaf), range(task.items)))
         if not task.terms.items:
-            return Output(leaves[0][-32:], 7)
+            return HeldOutput(leaves[0][-32:], 7)
         root = compute_root(leaves)
         is_replaced = self.delivered is not None and name == "m4"
         self.outputs[root] = self.delivered if is_replaced else leaves
-        return Output(root, 7, summarize_leaves(leaves))
+        return HeldOutput(root, 7, summarize_leaves(leaves))
 
     def sample(self, name, task, duty):
         if name in self.unable:
-            return Failure("crashed")
+            return RunFailure("crashed")
         numbers = self.planners[name].list_sampled(self.state, duty)
         claimed, run = self.outputs.get(duty.output), self.results.get(name, make_leaf)
         self.ran.setdefault(name, set()).update(numbers)
         leaves = [run(n) if n < task.items else spot.find_form_leaf(task, claimed) for n in numbers]
-        return spot.Sample(tuple(leaves), claimed)
+        return spot.SpotSample(tuple(leaves), claimed)
 
     def compute_fine(self):
         """64 times the price of an item in the first award."""

@@ -11,7 +11,7 @@ from devnet.vectors.fixtures.places import CREATED_MS
 from devnet.vectors.scenarios import accidents
 from devnet.vectors.scenarios.rare_stories import RARE_STORIES
 from devnet.vectors.scenarios.stories import RIGHT
-from devnet.vectors.scenarios.village import OFFERED, SECOND_PRICE, Village, list_tags
+from devnet.vectors.scenarios.village import OFFERED, SECOND_PRICE, VectorVillage, list_tags
 from devnet.vectors.traces.economy_traces import ALL_STORIES
 from identity.sealing import BOX_BYTES
 from node.agents.supply import read_supply
@@ -37,7 +37,7 @@ def count_burned(village):
 
 @pytest.mark.parametrize(("version", "is_paid"), [(7, True), (8, False)])
 def test_a_checker_with_an_empty_sample_earns_nothing(version, is_paid):
-    with Village.under_version(version):
+    with VectorVillage.under_version(version):
         village = accidents.empty_samples()
     (checked,) = list_facts(village, facts.SpotChecked)
     assert (checked.runs, bool(checked.moves)) == (0, is_paid)
@@ -49,7 +49,7 @@ def test_a_missed_heartbeat_burns_nothing_and_free_late_answers_are_few():
     assert [each.grade for each in list_facts(village, facts.Settled)] == ["poor", "excellent"]
     assert [len(each.moves) for each in list_facts(village, facts.Rejected)] == [0, 0, 1]
     assert count_burned(village) == 1
-    with Village.under_version(7):
+    with VectorVillage.under_version(7):
         assert count_burned(accidents.late_seller()) > 10
 
 
@@ -65,7 +65,7 @@ def test_a_missed_heartbeat_burns_nothing_and_free_late_answers_are_few():
     ("version", "late_s", "is_fined"), [(7, 18, True), (8, 18, False), (8, 40, True)]
 )
 def test_a_late_reveal_is_awaited_and_a_withheld_one_fined(stage, terms, version, late_s, is_fined):
-    village = Village(version)
+    village = VectorVillage(version)
     says = dict.fromkeys(village.members, RIGHT)
     village.act(*((name, Offer((PACKED,))) for name in village.members))
     village.open_task(2_000, **terms)
@@ -81,7 +81,7 @@ def test_a_late_reveal_is_awaited_and_a_withheld_one_fined(stage, terms, version
 
 
 def open_short_task(version):
-    village = Village(version)
+    village = VectorVillage(version)
     timed = msgspec.structs.replace(OFFERED, second_price=SECOND_PRICE)
     offer = Offer((timed,), quotes=(facts.OfferedQuote(OFFERED.id, 100, 0, 0, 0, 0),))
     village.act(*((name, offer) for name in village.members))
@@ -100,7 +100,7 @@ def test_a_crash_after_a_bid_costs_no_more_than_the_price(version, lost):
 
 
 def test_a_withheld_bid_costs_more_than_it_raises_the_price():
-    village = Village(8)
+    village = VectorVillage(8)
     village.offer()
     village.open_task()
     village.play(dict.fromkeys(village.members, RIGHT), until="bids_closed")
@@ -114,7 +114,7 @@ def test_a_withheld_bid_costs_more_than_it_raises_the_price():
 
 
 def begin_timed_run(**terms):
-    village = Village(8)
+    village = VectorVillage(8)
     timed = msgspec.structs.replace(PACKED, second_price=SECOND_PRICE)
     offer = Offer((timed,), quotes=(facts.OfferedQuote(OFFERED.id, 100, 0, 0, 0, 0),))
     village.act(*((name, offer) for name in village.members))
@@ -151,7 +151,7 @@ def test_a_key_is_accepted_after_an_outage(outage_ms):
 
 
 def test_a_missed_delivery_is_free_where_workers_check():
-    village = Village(8)
+    village = VectorVillage(8)
     workers = [village.hire(name, 10_000) for name in "xyz"]
     village.act(*((name, Offer((PACKED,))) for name in workers))
     village.open_task(2_000, checks="spot_by_workers", items=10, check_fee=2_000)
@@ -179,7 +179,7 @@ def test_one_liar_does_not_choose_the_time_and_deadlines_keep_their_distance():
 
 
 def test_the_time_goes_back_only_by_a_quorum_of_fresh_reports_and_after_open_tasks():
-    village = Village(8)
+    village = VectorVillage(8)
     village.offer()
     village.act(wait_ms=YEAR_MS)
     report(village, CREATED_MS, ["m4"])
@@ -205,7 +205,7 @@ def test_no_time_of_the_wrong_year_stays_in_the_state(story, monkeypatch):
     wrong_ms = CREATED_MS + 100 * YEAR_MS
     monkeypatch.setattr("devnet.vectors.scenarios.village.CREATED_MS", wrong_ms)
     monkeypatch.setattr(outages, "PULSE_MS_MAX", YEAR_MS)
-    with Village.under_version(8):
+    with VectorVillage.under_version(8):
         village = story()
     for step, _ in village.steps:
         village.chain.load_state(step.state, step.position, step.head)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from crdt.facts import Awarded, BidCommitted, Paused
 from protocols.agents.due_work import list_work
-from protocols.agents.findings import Failure, Findings, Output
+from protocols.agents.findings import Findings, HeldOutput, RunFailure
 from protocols.agents.plan import Planner
 from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import (
@@ -135,7 +135,7 @@ def test_work_waits_for_its_outcome() -> None:
     me, planner = world.keys["m1"], world.planners["m1"]
     (duty,) = list_work(world.state, me, {})
     assert planner.plan_operations(world.state, {}) == []
-    failed, done = {duty.task: Failure("crashed")}, {duty.task: Output(digest("right"), 7)}
+    failed, done = {duty.task: RunFailure("crashed")}, {duty.task: HeldOutput(digest("right"), 7)}
     assert list_work(world.state, me, failed) == list_work(world.state, me, done) == []
     (body,) = planner.plan_operations(world.state, failed)
     assert isinstance(body, CommitWork)

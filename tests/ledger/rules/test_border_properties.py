@@ -6,7 +6,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from crdt.facts import BorderFrozen, Imported
-from devnet.history import History, HistoryEntry
+from devnet.history import CommitteeHistory, HistoryEntry
 from devnet.invariants import check_conservation, check_crossing
 from protocols.ledger.operations.operation import (
     Body,
@@ -22,27 +22,27 @@ from tests.ledger.rules.test_borders import (
     damage_receiver,
     drop_facts,
 )
-from tests.ledger.rules.village import ALICE, MEMBERS, SPARE, Place, form, make_main
+from tests.ledger.rules.village import ALICE, MEMBERS, SPARE, VillagePlace, form, make_main
 
 FORGERIES = (cut_signature, damage_amount, damage_receiver, drop_facts)
 KINDS = ("export", "export", "import", "import", "replay", "forge", "renew", "members", "wait")
 
 
-def read_history(place: Place, node: str) -> History:
+def read_history(place: VillagePlace, node: str) -> CommitteeHistory:
     entries = [
         HistoryEntry(entry.header.position, b"", entry.header.hash(), 0, (), facts)
         for entry, facts in zip(place.entries, place.facts, strict=True)
     ]
-    return History(node, place.id, entries)
+    return CommitteeHistory(node, place.id, entries)
 
 
 class Checker:
     def __init__(self) -> None:
         self.main = make_main(epoch_changes_max=2)
         self.work = form(self.main)
-        self.former: list[tuple[Place, Import]] = []
+        self.former: list[tuple[VillagePlace, Import]] = []
 
-    def run(self, place: Place, *bodies: Body) -> None:
+    def run(self, place: VillagePlace, *bodies: Body) -> None:
         place.run(*((MEMBERS[index % 4], body) for index, body in enumerate(bodies)))
         self.check()
 
@@ -71,7 +71,9 @@ class Checker:
         else:
             source.run(wait_ms=data.draw(st.sampled_from([1, 3_600_000])))
 
-    def carry(self, data: st.DataObject, source: Place, target: Place, kind: str) -> None:
+    def carry(
+        self, data: st.DataObject, source: VillagePlace, target: VillagePlace, kind: str
+    ) -> None:
         """Carry some transfers, which may be old or too far ahead, perhaps twice or forged."""
         count = len(source.list_exports(target.id))
         if not count:
@@ -113,7 +115,7 @@ class Checker:
             arrived = [f for facts in target.facts for f in facts if isinstance(f, Imported)]
             assert len(arrived) == len(exports)
 
-    def bring_up(self, source: Place, target: Place) -> None:
+    def bring_up(self, source: VillagePlace, target: VillagePlace) -> None:
         """Follow the other's epochs, a few with each operation, as one that was away does."""
         for epoch, start in [(each.epoch, each.start) for each in source.epochs]:
             border = target.state.get_border(source.id)

@@ -38,7 +38,7 @@ from tests.ledger.rules.village import (
     MEMBERS,
     SHARE,
     SPARE,
-    Place,
+    VillagePlace,
     form,
     make_crossing,
     make_main,
@@ -49,35 +49,37 @@ DAY_MS = 24 * 3_600_000
 
 
 @pytest.fixture(name="main")
-def _main() -> Place:
+def _main() -> VillagePlace:
     return make_main()
 
 
 @pytest.fixture(name="work")
-def _work(main: Place) -> Place:
+def _work(main: VillagePlace) -> VillagePlace:
     return form(main)
 
 
-def send(source: Place, target: Place, amount: int, signer: bytes = MEMBERS[0]) -> None:
+def send(
+    source: VillagePlace, target: VillagePlace, amount: int, signer: bytes = MEMBERS[0]
+) -> None:
     facts = source.run((signer, Export(target.id, ALICE, amount)))
     assert isinstance(facts[0], Exported), facts
 
 
-def take(target: Place, body: Body) -> str:
+def take(target: VillagePlace, body: Body) -> str:
     """How one operation of a member of `target` ends: a kind of fact, or why it is refused."""
     fact = target.run((MEMBERS[1], body))[0]
     return fact.reason if isinstance(fact, Rejected) else str(fact.__struct_config__.tag)
 
 
-def get_transit(place: Place, other: Place) -> int:
+def get_transit(place: VillagePlace, other: VillagePlace) -> int:
     return place.state.stake.get(compute_transit_account(other.id), "transit")
 
 
-def get_minted(place: Place) -> int:
+def get_minted(place: VillagePlace) -> int:
     return place.state.stake.totals()["minted"]
 
 
-def test_credits_cross_and_come_back(main: Place, work: Place) -> None:
+def test_credits_cross_and_come_back(main: VillagePlace, work: VillagePlace) -> None:
     assert get_transit(main, work) == get_minted(work) == 4 * 2 * SHARE
     send(main, work, 500)
     send(main, work, 70)
@@ -100,7 +102,9 @@ def test_credits_cross_and_come_back(main: Place, work: Place) -> None:
     assert get_transit(main, work) == get_minted(work)
 
 
-def test_a_grandchild_reaches_the_founding_committee_in_two_steps(main: Place, work: Place) -> None:
+def test_a_grandchild_reaches_the_founding_committee_in_two_steps(
+    main: VillagePlace, work: VillagePlace
+) -> None:
     send(main, work, 50_000)
     work.run((MEMBERS[1], main.make_import(work.id)))
     work.run(*((ALICE, Transfer(key, 2 * SHARE)) for key in MEMBERS))
@@ -112,7 +116,7 @@ def test_a_grandchild_reaches_the_founding_committee_in_two_steps(main: Place, w
     assert take(main, work.make_import(main.id)) == "imported"
 
 
-def test_each_transfer_counts_once_and_in_order(main: Place, work: Place) -> None:
+def test_each_transfer_counts_once_and_in_order(main: VillagePlace, work: VillagePlace) -> None:
     for amount in (1, 2, 3):
         send(main, work, amount)
     second = main.make_import(work.id, 2, 2)
@@ -126,14 +130,16 @@ def test_each_transfer_counts_once_and_in_order(main: Place, work: Place) -> Non
     assert take(work, second) == "already_imported"
 
 
-def test_a_later_certificate_proves_an_earlier_transfer(main: Place, work: Place) -> None:
+def test_a_later_certificate_proves_an_earlier_transfer(
+    main: VillagePlace, work: VillagePlace
+) -> None:
     send(main, work, 5)
     for _ in range(3):
         main.run((ALICE, Transfer(BOB, 1)))
     assert take(work, main.make_import(work.id, certified=main.state.position)) == "imported"
 
 
-def test_what_cannot_be_exported(main: Place, work: Place) -> None:
+def test_what_cannot_be_exported(main: VillagePlace, work: VillagePlace) -> None:
     assert take(main, Export(bytes(16), ALICE, 1)) == "unknown_committee"
     assert take(main, Export(main.id, ALICE, 1)) == "unknown_committee"
     assert take(main, Export(work.id, ALICE, FREE)) == "insufficient_credits"
@@ -179,7 +185,7 @@ def drop_facts(body: Import) -> Import:
     ],
 )
 def test_a_forged_import_changes_nothing(
-    main: Place, work: Place, forge: Callable[[Import], Import]
+    main: VillagePlace, work: VillagePlace, forge: Callable[[Import], Import]
 ) -> None:
     send(main, work, 5)
     send(main, work, 6)
@@ -189,7 +195,7 @@ def test_a_forged_import_changes_nothing(
     assert take(work, body) == "imported"
 
 
-def test_too_few_signers_prove_nothing(main: Place, work: Place) -> None:
+def test_too_few_signers_prove_nothing(main: VillagePlace, work: VillagePlace) -> None:
     send(main, work, 5)
     body = main.make_import(work.id)
     bundle = decode_bundle(body.proof)
@@ -198,7 +204,7 @@ def test_too_few_signers_prove_nothing(main: Place, work: Place) -> None:
     assert take(work, Import(proof, body.crossings)) == "invalid_proof"
 
 
-def test_another_committees_transfers_are_not_ours(main: Place, work: Place) -> None:
+def test_another_committees_transfers_are_not_ours(main: VillagePlace, work: VillagePlace) -> None:
     other = form(main, "other")
     send(main, other, 5)
     assert take(work, main.make_import(other.id)) == "invalid_proof"
@@ -206,12 +212,12 @@ def test_another_committees_transfers_are_not_ours(main: Place, work: Place) -> 
     assert take(other, work.make_import(main.id)) == "unknown_committee"
 
 
-def change_members(place: Place, body: Body) -> None:
+def change_members(place: VillagePlace, body: Body) -> None:
     facts = place.run((SPARE, body))
     assert facts[-1].__struct_config__.tag == "epoch_began"
 
 
-def test_imports_follow_the_epochs_of_the_other(main: Place, work: Place) -> None:
+def test_imports_follow_the_epochs_of_the_other(main: VillagePlace, work: VillagePlace) -> None:
     for round_ in range(3):
         change_members(main, JoinCommittee(20_000 if not round_ else 0))
         send(main, work, 1)
@@ -229,13 +235,15 @@ def test_imports_follow_the_epochs_of_the_other(main: Place, work: Place) -> Non
     assert len(border.epochs) == EPOCHS_MAX
 
 
-def upgrade(place: Place) -> None:
+def upgrade(place: VillagePlace) -> None:
     place.run(*((member, AnnounceSemantics(2, "")) for member in MEMBERS))
     facts = place.run(*((member, ConsentUpgrade(2)) for member in MEMBERS))
     assert facts[-1].__struct_config__.tag == "epoch_began"
 
 
-def test_imports_wait_until_both_follow_the_newer_semantics(main: Place, work: Place) -> None:
+def test_imports_wait_until_both_follow_the_newer_semantics(
+    main: VillagePlace, work: VillagePlace
+) -> None:
     upgrade(main)
     send(main, work, 5)
     body = main.make_import(work.id)
@@ -248,7 +256,7 @@ def test_imports_wait_until_both_follow_the_newer_semantics(main: Place, work: P
 
 
 def test_a_border_is_renewed_without_transfers_and_grows_stale_without_that(
-    main: Place, work: Place
+    main: VillagePlace, work: VillagePlace
 ) -> None:
     send(main, work, 5)
     body = main.make_import(work.id)
@@ -264,14 +272,14 @@ def test_a_border_is_renewed_without_transfers_and_grows_stale_without_that(
     assert take(work, main.make_import(work.id, 2)) == "stale_border"
 
 
-def fork(place: Place, facts: list[Exported | Paid]) -> log.Entry:
+def fork(place: VillagePlace, facts: list[Exported | Paid]) -> log.Entry:
     """Another entry than the last one, at its position."""
     last = place.entries[-1].header
     items = [encode_fact(fact) for fact in facts]
     return log.append(place.id, last.position, last.previous, last.time_ms, items)
 
 
-def test_two_heads_freeze_a_border_both_ways(main: Place, work: Place) -> None:
+def test_two_heads_freeze_a_border_both_ways(main: VillagePlace, work: VillagePlace) -> None:
     send(main, work, 5)
     body, one = main.make_import(work.id), main.entries[-1].header
     other = fork(main, []).header
@@ -286,7 +294,7 @@ def test_two_heads_freeze_a_border_both_ways(main: Place, work: Place) -> None:
     assert take(work, Export(main.id, ALICE, 1)) == "frozen"
 
 
-def export_again(main: Place, work: Place, amount: int, previous: bytes) -> Import:
+def export_again(main: VillagePlace, work: VillagePlace, amount: int, previous: bytes) -> Import:
     """The last transfer replaced by another one that is certified as well."""
     _, _, fact = main.list_exports(work.id)[-1]
     changed = msgspec.structs.replace(fact, amount=amount, moves=())
@@ -298,7 +306,7 @@ def export_again(main: Place, work: Place, amount: int, previous: bytes) -> Impo
     return Import(proof, (crossing,))
 
 
-def test_a_transfer_on_another_branch_freezes(main: Place, work: Place) -> None:
+def test_a_transfer_on_another_branch_freezes(main: VillagePlace, work: VillagePlace) -> None:
     send(main, work, 5)
     assert take(work, main.make_import(work.id)) == "imported"
     send(main, work, 6)
@@ -309,14 +317,16 @@ def test_a_transfer_on_another_branch_freezes(main: Place, work: Place) -> None:
     assert frozen.reason == "two_transfers"
 
 
-def test_a_child_takes_back_no_more_than_went_there(main: Place, work: Place) -> None:
+def test_a_child_takes_back_no_more_than_went_there(main: VillagePlace, work: VillagePlace) -> None:
     send(work, main, 5)
     body = export_again(work, main, get_transit(main, work) + 1, bytes(32))
     assert take(main, body) == "border_frozen"
     assert main.state.stake.get(ALICE, "free") < FREE
 
 
-def test_a_parent_sends_no_more_than_the_network_has(main: Place, work: Place) -> None:
+def test_a_parent_sends_no_more_than_the_network_has(
+    main: VillagePlace, work: VillagePlace
+) -> None:
     supply = get_minted(main)
     send(main, work, 5)
     body = export_again(main, work, supply - get_minted(work) + 1, bytes(32))
@@ -324,7 +334,7 @@ def test_a_parent_sends_no_more_than_the_network_has(main: Place, work: Place) -
     assert get_minted(work) == 8 * SHARE
 
 
-def test_renewals_are_facts(main: Place, work: Place) -> None:
+def test_renewals_are_facts(main: VillagePlace, work: VillagePlace) -> None:
     main.run(wait_ms=1)
     work.run((MEMBERS[0], Import(encode_bundle(main.prove(main.state.position)), ())))
     assert isinstance(work.facts[-1][0], BorderRenewed)
@@ -332,7 +342,7 @@ def test_renewals_are_facts(main: Place, work: Place) -> None:
 
 @pytest.mark.parametrize("epochs", [[], [[0, 0, [MEMBERS[1], MEMBERS[0]], 5]]])
 def test_a_state_with_a_senseless_border_is_refused(
-    main: Place, work: Place, epochs: list[object]
+    main: VillagePlace, work: VillagePlace, epochs: list[object]
 ) -> None:
     assert work.state.get_border(main.id) is not None
     plain = cbor.decode(main.state.dump(), size_max=1 << 20)

@@ -9,7 +9,7 @@ from crdt.facts import COMMON, Rejected
 from crdt.facts.amendments import AllowancePaid, AllowanceTerms, Amendment, NewValue
 from crdt.facts.polls import PollEnded, PollTerms
 from devnet.vectors.scenarios import decisions
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from identity.errors import InvalidSchema
 from protocols.extras.ballots import decode_ballot, encode_ballot
 from protocols.extras.standing_consent import DAY_MS, choose_consent
@@ -30,7 +30,7 @@ from protocols.ledger.semantics import check_operation
 TERMS = PollTerms("Well?", ("yes", "no"), 500_000, 0, 0)
 
 
-class Town(Village):
+class Town(VectorVillage):
     """Its state is encoded and loaded again after each batch."""
 
     def __init__(self, semantics=6):

@@ -17,7 +17,7 @@ from crdt.tasks import fold_task
 from devnet.sim.defects.patch import applied, make
 from devnet.sim.market.cheats.grinding import try_grinding
 from devnet.sim.market.cheats.keys import try_many_keys
-from devnet.sim.market.crowd import BUDGET, CAPABILITY, Crowd
+from devnet.sim.market.crowd import BUDGET, CAPABILITY, HonestMarket
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
 from identity import cbor
 from identity.errors import InvalidSchema
@@ -50,13 +50,13 @@ from protocols.ledger.sellers import make_seller
 from protocols.ledger.semantics import check_operation
 from protocols.ledger.state import EconomyState
 from protocols.ledger.task_rules import panel, room
-from protocols.tasks.task_plan import Demand, plan_tasks
+from protocols.tasks.task_plan import TaskDemand, plan_tasks
 from tests.ledger.rules import world
 from tests.ledger.rules.town import Town
 from tests.ledger.rules.voting import FORM
 
 
-class Market(Crowd):
+class Market(HonestMarket):
     """A crowd that keeps its facts. Its members ask more than any budget, so they only check."""
 
     def __init__(self, *workers, rules=None):
@@ -455,7 +455,7 @@ def test_quotes_are_refused_before_version_5_and_twice_for_one_capability():
 def test_a_plan_reckons_with_five_bidders_and_the_price_that_they_come_to():
     market = Market(*[(10_000, 100 + 10 * i) for i in range(50)])
     asks = tuple(market.prices[key] for key in market.workers)
-    demand = Demand(CAPABILITY.id, 1, BUDGET, 3_600_000, asks=asks)
+    demand = TaskDemand(CAPABILITY.id, 1, BUDGET, 3_600_000, asks=asks)
     plan = plan_tasks(market.state, market.buyer, demand)
     market.sell(40)
     assert plan.price == pytest.approx(fmean(f.price for f in market.of(facts.Awarded)), rel=0.1)

@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from devnet.vectors.scenarios.stories import RIGHT
 from devnet.vectors.scenarios.village import SERVICE
 from econode.formats.file_list import NamedFile, encode_with_files
-from node.agents.findings import Finder
+from node.agents.findings import FindingsWorker
 from node.network.replication.file_transfers import FileUnavailable
 from node.network.replication.receipts import NotHeld
 from node.services.deliveries import Deliveries
@@ -35,7 +35,7 @@ def test_a_restarted_executor_gives_up_by_the_committees_deadline(left_ms, gives
     place.estimate_agreed_ms = lambda: task.checks_ms - left_ms
 
     async def look():
-        finder = Finder(place, {}, MagicMock(), MagicMock(), bool)
+        finder = FindingsWorker(place, {}, MagicMock(), MagicMock(), bool)
         async with trio.open_nursery() as nursery:
             finder.start(nursery, {})
         return finder.get_findings()

@@ -3,7 +3,7 @@
 import pytest
 
 from crdt import facts
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from protocols.ledger.operations.operation import Bond, Transfer
 from protocols.ledger.task_rules.checks import has_refused
 from tests.ledger.rules.town import Town
@@ -53,7 +53,7 @@ def test_no_stranger_gets_the_seat_of_a_member_that_failed():
     town.ask("bob", 100)
     town.run(*town.offer("bob"))
     town.ask("m1", 5)
-    town.finds["m1"] = Failure("crashed")
+    town.finds["m1"] = RunFailure("crashed")
     town.submit()
     town.until(facts.VerifiersDrawn)
     (drawn,) = town.of(facts.VerifiersDrawn)

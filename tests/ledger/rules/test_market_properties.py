@@ -16,7 +16,7 @@ from protocols.ledger.operations.variables import (
     RevealReport,
     SetVariable,
 )
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.task_rules.prices import BUCKETS_MAX, compute_price, note_award, pass_time
 from tests.ledger.rules.auction_commands import parse_bid, seal_bid
 from tests.ledger.rules.market_commands import make_variable
@@ -75,7 +75,7 @@ def test_bucket_of_bids_lets_through_the_burst_and_the_rate(waits, burst):
         now_ms += wait_ms
         books.time_ms = START_MS + now_ms
         forget_idle(books)
-        with suppress(Refused):
+        with suppress(OperationRefused):
             take_bid(books, bidder)
             taken += 1
         assert taken <= burst + now_ms // 100

@@ -86,7 +86,7 @@ def test_only_agents_that_meet_the_needs_bid_and_verify(needs):
 
 
 def test_the_index_finds_exactly_those_that_meet_the_needs_and_serve_the_buyer():
-    rng, index, held = random.Random(1), sellers.Sellers(), {}
+    rng, index, held = random.Random(1), sellers.SellerIndex(), {}
     for step in range(600):
         key = bytes([rng.randrange(60)] * 32)
         if key in held:

@@ -4,11 +4,11 @@ import pytest
 import trio
 
 from devnet.vectors.generators.operation_steps import ALL_STORIES
-from devnet.vectors.scenarios.village import BATCH_MS, RUNNING, Village, list_tags
+from devnet.vectors.scenarios.village import BATCH_MS, RUNNING, VectorVillage, list_tags
 from node.agents import runs
 from node.agents.work.patience import move_on_when_due
 from protocols.ledger import outages
-from protocols.membership.attendance import Attendance
+from protocols.membership.uptime import UptimeRecord
 
 DAY_MS = 86_400_000
 BY_CALENDAR = {"price_posted", "allowance_paid", "cell_ended", "deadlines_postponed"}
@@ -16,15 +16,15 @@ BY_CALENDAR = {"price_posted", "allowance_paid", "cell_ended", "deadlines_postpo
 
 def tell(story, monkeypatch, outage_ms):
     """The kinds of a story's facts, with an outage before each of its batches."""
-    run = Village.run
+    run = VectorVillage.run
 
     def run_after_outage(village, operations, wait_ms=BATCH_MS):
         if outage_ms and (pulse_ms := outages.find_pulse_ms(village.chain.state.books)):
             assert "deadlines_postponed" in list_tags(village.execute([], pulse_ms + outage_ms))
         return run(village, operations, wait_ms)
 
-    with monkeypatch.context() as patch, Village.under_version(8):
-        patch.setattr(Village, "run", run_after_outage)
+    with monkeypatch.context() as patch, VectorVillage.under_version(8):
+        patch.setattr(VectorVillage, "run", run_after_outage)
         patch.setattr(outages, "RECONNECTING_MS_MAX", 0)  # stories wait for exact times
         patch.setattr(outages, "PULSE_MS_MAX", DAY_MS)
         tags = list_tags(fact for _, facts in story().steps for fact in facts)
@@ -37,7 +37,7 @@ def test_a_story_goes_the_same_way_with_outages(monkeypatch, name):
 
 
 def begin_run(version):
-    village = Village(version)
+    village = VectorVillage(version)
     village.offer()
     village.open_task()
     village.play(dict.fromkeys(village.members, RUNNING), until="awarded")
@@ -64,7 +64,7 @@ def test_pulses_that_are_a_little_late_stretch_nothing():
 
 
 def test_an_idle_committee_owes_no_pulse():
-    village = Village(8)
+    village = VectorVillage(8)
     village.offer()
     assert village.chain.get_next_deadline_ms() is None
 
@@ -79,7 +79,7 @@ async def test_no_other_task_runs_between_a_runs_end_and_the_keeping_of_its_outc
 
     monkeypatch.setattr(runs, "repeat", repeat)
     async with trio.open_nursery() as nursery:
-        started = runs.Runs(village, print, nursery.cancel_scope.cancel, 1)
+        started = runs.ActiveRuns(village, print, nursery.cancel_scope.cancel, 1)
         started.start(nursery, duty, None, lambda *_: events.append("kept"))
         while True:
             assert events != ["ended"]
@@ -97,7 +97,7 @@ async def test_a_run_lasts_until_its_postponed_deadline(autojump_clock):
 
 
 def test_days_without_a_quorum_make_no_member_silent():
-    attendance = Attendance({b"absent": 0})
+    attendance = UptimeRecord({b"absent": 0})
 
     def list_silent(now_ms):
         for each_ms in (now_ms - 3_600_000, now_ms):

@@ -12,7 +12,7 @@ from econode.formats import pack_format
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX, REJECTED
 from identity.errors import InvalidSchema
 from protocols.agents.answering import select_offerable
-from protocols.agents.findings import Output
+from protocols.agents.findings import HeldOutput
 from protocols.ledger.operations.operation import Offer, Operation
 from protocols.ledger.semantics import check_operation
 from protocols.tasks.pack_sizes import MeasuredTask, choose_pack_size
@@ -26,7 +26,7 @@ SELLERS = ("m1", "m2", "m3")
 
 def find(word, left_out=0, rejected=0):
     gaps = digest(f"{left_out} {rejected}") if left_out or rejected else msgspec.UNSET
-    return Output(digest(word), 7, PackRoot(digest(f"root of {word}"), left_out, gaps), 5_000)
+    return HeldOutput(digest(word), 7, PackRoot(digest(f"root of {word}"), left_out, gaps), 5_000)
 
 
 def make_town(packing=SELLERS, **more):
@@ -119,7 +119,7 @@ def test_another_output_for_the_same_items_costs_twice_the_packs_price(rejected)
 def test_another_root_for_the_right_output_is_a_lie():
     town = make_town()
     submit(town)
-    town.finds[liar := get_executor(town)] = Output(digest("right"), 7, find("forged", 1).pack)
+    town.finds[liar := get_executor(town)] = HeldOutput(digest("right"), 7, find("forged", 1).pack)
     town.until()
     assert town.of(facts.Accepted)[0].pack == find("right").pack
     assert [town.names[fact.party] for fact in town.of(facts.Outvoted)] == [liar]
@@ -132,7 +132,7 @@ def test_the_root_of_a_result_that_nobody_has_looked_at_is_not_certified():
     assert (town.outcomes(), town.of(facts.Accepted)[0].pack) == (["settled"], msgspec.UNSET)
 
 
-@pytest.mark.parametrize("found", [Output(digest("right"), 7), find("nothing", ITEMS)])
+@pytest.mark.parametrize("found", [HeldOutput(digest("right"), 7), find("nothing", ITEMS)])
 def test_a_pack_has_no_result_without_a_root_or_an_item(found):
     town = make_town()
     town.finds = dict.fromkeys(town.members, found)

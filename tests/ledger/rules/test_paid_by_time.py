@@ -8,14 +8,14 @@ from crdt.facts import AgreementCancelled, Metered, Offered, Settled, TaskTerms,
 from crdt.facts.tasks import Meter
 from devnet.sim.market import times
 from devnet.sim.market.referee.fold import Breach
-from devnet.sim.market.times import CHEATS, Cheat, TimedMarket, run_cheat
+from devnet.sim.market.times import CHEATS, TimedMarket, TimingCheat, run_cheat
 from devnet.vectors.scenarios import payments
 from identity.errors import InvalidSchema
 from protocols.genesis import PPM
 from protocols.ledger import statefile
 from protocols.ledger.operations.operation import Offer, OpenTasks, Operation
 from protocols.ledger.operations.tasks import CancelTask
-from protocols.ledger.refused import Refused
+from protocols.ledger.refused import OperationRefused
 from protocols.ledger.semantics import check_operation
 from protocols.ledger.task_rules import metering
 from protocols.ledger.task_terms import check_terms
@@ -118,12 +118,12 @@ def test_a_seller_that_changes_its_price_after_the_award_gets_the_former_one():
 
 
 def test_one_checker_cannot_cut_an_executors_time_but_three_do():
-    low = TimedMarket((10 * PPM, *FIRST_WINS[:3]), cheat=Cheat("low", says=0))
+    low = TimedMarket((10 * PPM, *FIRST_WINS[:3]), cheat=TimingCheat("low", says=0))
     for _ in range(12):
         low.buy(10_000)
     assert any(fact.escalated for fact in find(low, VerifiersDrawn))
     assert min(fact.price for fact in find(low, Settled)) >= 90
-    idle = TimedMarket(FIRST_WINS, cheat=Cheat("idle", waits=10, says=10))
+    idle = TimedMarket(FIRST_WINS, cheat=TimingCheat("idle", waits=10, says=10))
     idle.buy(10_000)
     assert find(idle, Metered)[0].run_us == 21_000_000
 
@@ -173,7 +173,7 @@ def test_a_meter_needs_version_7_and_a_stated_time():
     market = TimedMarket()
     with pytest.raises(InvalidSchema, match="meter: since version 7"):
         check_operation(Operation(0, OpenTasks((market.quote(),), ())), 6)
-    with pytest.raises(Refused, match="meter_without_time"):
+    with pytest.raises(OperationRefused, match="meter_without_time"):
         check_terms(market.state.parameters, TaskTerms(meter=Meter(9, 9, 1, 1)), 600_000, 5)
 
 

@@ -8,7 +8,7 @@ import pytest
 from crdt import facts
 from crdt.tasks import REJECTED
 from identity.errors import InvalidSchema
-from protocols.agents.findings import Failure, Output, Rejection
+from protocols.agents.findings import HeldOutput, InputRejection, RunFailure
 from protocols.agents.plan_offer import plan_offer
 from protocols.auction.commit_reveal import compute_rejection_digest
 from protocols.auction.verify import InvalidResult, verify_award
@@ -197,7 +197,7 @@ def test_no_result_is_opened_while_too_few_are_sealed():
 
 def test_bad_input_is_paid_for_once_and_fines_nobody():
     town = Town()
-    town.finds = dict.fromkeys(town.members, Rejection("KeyError"))
+    town.finds = dict.fromkeys(town.members, InputRejection("KeyError"))
     town.submit(budget=4_000)
     town.until()
     assert [(fact.code, fact.checked) for fact in town.of(facts.InputRejected)] == [
@@ -210,7 +210,7 @@ def test_bad_input_is_paid_for_once_and_fines_nobody():
 @pytest.mark.parametrize("verification", ["accepted", "judged"])
 def test_an_unchecked_rejection_is_unpaid_and_fines_nobody(verification):
     town = Town(("m1", "m2", "m3", "m4"), verification=verification)
-    town.finds = dict.fromkeys(town.members, Rejection("exit 2"))
+    town.finds = dict.fromkeys(town.members, InputRejection("exit 2"))
     town.submit()
     town.until()
     assert [fact.checked for fact in town.of(facts.InputRejected)] == [False]
@@ -220,7 +220,7 @@ def test_an_unchecked_rejection_is_unpaid_and_fines_nobody(verification):
 
 def test_a_rejection_is_a_failure_before_version_5():
     town = Town(semantics=4)
-    town.finds = dict.fromkeys(town.members, Rejection("KeyError"))
+    town.finds = dict.fromkeys(town.members, InputRejection("KeyError"))
     town.submit()
     town.until()
     assert {fact.reason for fact in town.of(facts.WorkFailed)} == {"crashed"}
@@ -229,7 +229,7 @@ def test_a_rejection_is_a_failure_before_version_5():
 def test_crying_bad_input_is_fined_but_no_strike():
     town = Town()
     town.ask("m1", 5)
-    town.finds["m1"] = Rejection("KeyError")
+    town.finds["m1"] = InputRejection("KeyError")
     town.submit()
     town.until()
     assert (town.outcomes(), town.gain("m1")) == (["settled"], -2 * town.row().price)
@@ -239,7 +239,9 @@ def test_crying_bad_input_is_fined_but_no_strike():
 def test_two_different_rejections_fine_nobody():
     town = Town()
     town.ask("m1", 5)
-    town.finds = dict.fromkeys(town.members, Rejection("ValueError")) | {"m1": Rejection("Error")}
+    town.finds = dict.fromkeys(town.members, InputRejection("ValueError")) | {
+        "m1": InputRejection("Error")
+    }
     town.submit()
     town.until()
     assert (town.row().reason, town.gain("m1"), town.burned()) == (REJECTED + "ValueError", 0, 0)
@@ -258,7 +260,7 @@ def test_a_result_cannot_be_opened_as_a_rejection():
 
 def test_a_limit_that_the_input_hits_burns_nothing():
     town = Town()
-    town.finds = dict.fromkeys(town.members, Failure("memory"))
+    town.finds = dict.fromkeys(town.members, RunFailure("memory"))
     for name in town.members:
         town.ask(name, 1_000)
     town.submit(budget=50_000, check_fee=1_100)
@@ -269,7 +271,7 @@ def test_a_limit_that_the_input_hits_burns_nothing():
 def make_outvoted(count=1):
     town = Town(run_ms=1)
     town.ask("m1", 5)
-    town.finds["m1"] = Output(digest("a last digit"), 7)
+    town.finds["m1"] = HeldOutput(digest("a last digit"), 7)
     town.timed["m1"] = (1,)
     town.submit(count)
     town.until()
@@ -311,7 +313,7 @@ def test_who_offers_again_and_is_outvoted_again_is_banned_for_thirty_days(pause_
 def test_a_fine_follows_the_chance_of_a_check_and_reaches_the_bond():
     town = Town(run_ms=1)
     town.ask("m1", 5)
-    town.finds["m1"] = Output(digest("lie"), 7)
+    town.finds["m1"] = HeldOutput(digest("lie"), 7)
     town.timed["m1"] = (1,)
     town.submit(4, audit_ppm=800_000)
     town.until(facts.Awarded)
@@ -408,7 +410,7 @@ def test_a_task_that_waits_for_a_busy_agent_holds_up_none_that_an_idle_one_can_d
 def test_a_result_of_an_input_that_others_reject_is_unpaid_but_no_offence():
     town = Town()
     town.ask("m1", 5)
-    town.finds = {"m2": Rejection("http 413"), "m3": Rejection("http 413")}
+    town.finds = {"m2": InputRejection("http 413"), "m3": InputRejection("http 413")}
     town.submit()
     town.until()
     assert (town.gain("m1"), town.burned(), town.of(facts.Outvoted)) == (0, 0, [])
@@ -431,7 +433,7 @@ def test_a_quick_liar_in_the_second_draw_crowds_out_no_slow_honest_verifier():
     town.until(facts.VerifiersDrawn)
     executor, (first,) = town.row().winner, town.of(facts.VerifiersDrawn)[0].verifiers
     liar, slow = (name for name in town.members if town.keys[name] not in (executor, first))
-    town.finds = {town.names[first]: Failure("crashed"), liar: Output(digest("lie"), 7)}
+    town.finds = {town.names[first]: RunFailure("crashed"), liar: HeldOutput(digest("lie"), 7)}
     town.until(facts.VerifiersDrawn)
     town.queues[slow].append([town.row().task, town.time_ms + 300_000])
     town.until(wait_ms=1_000)

@@ -11,41 +11,43 @@ from protocols.ledger.operations.operation import (
     LeaveCommittee,
 )
 from tests.ledger.rules.test_borders import send, take
-from tests.ledger.rules.village import ALICE, MEMBERS, SPARE, Place, form, make_main
+from tests.ledger.rules.village import ALICE, MEMBERS, SPARE, VillagePlace, form, make_main
 
 DAY_MS = 24 * 3_600_000
 
 
 @pytest.fixture(name="main")
-def _main() -> Place:
+def _main() -> VillagePlace:
     return make_main(semantics=2)
 
 
 @pytest.fixture(name="work")
-def _work(main: Place) -> Place:
+def _work(main: VillagePlace) -> VillagePlace:
     work = form(main)
     assert work.state.committee.semantics == 2
     return work
 
 
-def pass_days(days: int, *places: Place) -> None:
+def pass_days(days: int, *places: VillagePlace) -> None:
     for place in places:
         place.run(wait_ms=days * DAY_MS)
 
 
-def vouch(source: Place, **changes: object) -> ReopenBorder:
+def vouch(source: VillagePlace, **changes: object) -> ReopenBorder:
     """What a member says that follows the log of `source`."""
     now = source.state.committee
     told = {"epoch": now.epoch, "start": now.start, "members": now.members} | changes
     return ReopenBorder(source.id, **told)
 
 
-def reopen(place: Place, source: Place, members: tuple[bytes, ...] = MEMBERS[:3]) -> None:
+def reopen(
+    place: VillagePlace, source: VillagePlace, members: tuple[bytes, ...] = MEMBERS[:3]
+) -> None:
     facts = place.run(*((member, vouch(source)) for member in members))
     assert isinstance(facts[-1], BorderRenewed), facts
 
 
-def test_nothing_leaves_over_a_stale_border(main: Place, work: Place) -> None:
+def test_nothing_leaves_over_a_stale_border(main: VillagePlace, work: VillagePlace) -> None:
     pass_days(15, main)
     assert take(main, Export(work.id, ALICE, 5)) == "stale_border"
     reopen(main, work)
@@ -59,7 +61,7 @@ def test_by_the_first_version_it_leaves_as_before() -> None:
     assert take(main, Export(work.id, ALICE, 5)) == "exported"
 
 
-def test_what_was_sent_before_arrives_once(main: Place, work: Place) -> None:
+def test_what_was_sent_before_arrives_once(main: VillagePlace, work: VillagePlace) -> None:
     for amount in (5, 7):
         send(main, work, amount)
     pass_days(15, main, work)
@@ -72,7 +74,9 @@ def test_what_was_sent_before_arrives_once(main: Place, work: Place) -> None:
     assert work.state.stake.get(ALICE, "free") == before + 12
 
 
-def test_members_that_changed_meanwhile_are_known_afterwards(main: Place, work: Place) -> None:
+def test_members_that_changed_meanwhile_are_known_afterwards(
+    main: VillagePlace, work: VillagePlace
+) -> None:
     send(main, work, 5)
     main.run((SPARE, JoinCommittee(20_000)))
     main.run((MEMBERS[0], LeaveCommittee()))
@@ -84,7 +88,7 @@ def test_members_that_changed_meanwhile_are_known_afterwards(main: Place, work: 
     assert take(work, main.make_import(work.id, certified=last)) == "imported"
 
 
-def test_fewer_than_a_quorum_change_nothing(main: Place, work: Place) -> None:
+def test_fewer_than_a_quorum_change_nothing(main: VillagePlace, work: VillagePlace) -> None:
     pass_days(15, main)
     border = main.state.get_border(work.id)
     true, false = vouch(work), vouch(work, members=tuple(sorted((*MEMBERS[:3], SPARE))))
@@ -101,7 +105,7 @@ def test_fewer_than_a_quorum_change_nothing(main: Place, work: Place) -> None:
     assert isinstance(main.run((MEMBERS[0], true))[0], BorderRenewed)
 
 
-def test_old_words_count_no_more(main: Place, work: Place) -> None:
+def test_old_words_count_no_more(main: VillagePlace, work: VillagePlace) -> None:
     pass_days(15, main)
     main.run(*((member, vouch(work)) for member in MEMBERS[:2]))
     pass_days(15, main)
@@ -117,12 +121,14 @@ def test_old_words_count_no_more(main: Place, work: Place) -> None:
         ({"members": MEMBERS[:3]}, "too_few_members"),
     ],
 )
-def test_what_is_no_committee_is_refused(main: Place, work: Place, changes, reason) -> None:
+def test_what_is_no_committee_is_refused(
+    main: VillagePlace, work: VillagePlace, changes, reason
+) -> None:
     pass_days(15, main)
     assert take(main, vouch(work, **changes)) == reason
 
 
-def test_only_a_stale_border_is_opened(main: Place, work: Place) -> None:
+def test_only_a_stale_border_is_opened(main: VillagePlace, work: VillagePlace) -> None:
     assert take(main, vouch(work)) == "nothing_new"
     send(work, main, 5)
     position = len(work.entries) - 1

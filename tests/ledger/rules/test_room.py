@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from crdt import facts
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 from tests.ledger.rules.spot_town import SpotTown
 from tests.ledger.rules.town import RIGHT, Town
 from tests.ledger.rules.world import BOND, CAPABILITY
@@ -36,20 +36,20 @@ class Plant(Town):
     ("bond_min", "held"), [(BOND, 8), (BOND // 2 + 1, 8), (BOND // 3, 24), (1, 60), (0, 8)]
 )
 def test_each_least_bond_gives_room_for_as_many_agreements(bond_min, held):
-    assert Plant(Load(64), bond_min=bond_min).fill(60) == held
+    assert Plant(CapabilityLoad(64), bond_min=bond_min).fill(60) == held
 
 
 def test_version_4_gives_a_large_bond_no_more_room():
-    assert Plant(Load(64), semantics=4).fill(60) == 8
+    assert Plant(CapabilityLoad(64), semantics=4).fill(60) == 8
 
 
 @pytest.mark.parametrize(("workers", "held"), [(2, 16), (12, 24)])
 def test_quick_runs_let_no_small_machine_hoard_slow_ones(workers, held):
-    assert Plant(Load(workers, (1,))).fill(60) == held
+    assert Plant(CapabilityLoad(workers, (1,))).fill(60) == held
 
 
 def test_a_bond_answers_for_no_more_sampled_tasks_than_it_was_measured_for():
-    town = Plant(Load(64))
+    town = Plant(CapabilityLoad(64))
     assert town.fill(10) == 10
     assert town.fill(60, audit_ppm=500_000) == 10 + 8
     town.is_held = False

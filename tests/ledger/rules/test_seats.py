@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from crdt.facts import Rejected
 from crdt.facts.amendments import Amendment, NewValue
 from devnet.vectors.fixtures.places import make_key
-from devnet.vectors.scenarios.village import Village
+from devnet.vectors.scenarios.village import VectorVillage
 from identity.errors import InvalidSchema
 from protocols.genesis import Allotment, derive_network_name
 from protocols.ledger.chain import Chain
@@ -27,15 +27,15 @@ from protocols.ledger.operations.receipts import check_receipt
 from protocols.ledger.operations.seats import ConsentSeat, Volunteer, VoteSeats
 from protocols.ledger.semantics import check_operation
 from protocols.ledger.state import OrderedOperation
-from protocols.membership.attendance import DAY_MS, SHORT_ABSENCE_MS, SILENT_MS, Attendance
 from protocols.membership.seating import Observer, VotePacer, choose_operation
 from protocols.membership.seats import ShowReadiness
+from protocols.membership.uptime import DAY_MS, SHORT_ABSENCE_MS, SILENT_MS, UptimeRecord
 
 BOND = 10_000
 GUESTS = ["b", "c", "d", "e", "f", "g", "h"]
 
 
-class Club(Village):
+class Club(VectorVillage):
     """Founded by m1 as `econode up` does, or with `founders` from a file. Its state is encoded and
     loaded again after each batch."""
 
@@ -50,7 +50,7 @@ class Club(Village):
         )
         self.committee = self.genesis.make_committee()
         self.chain = Chain(self.genesis, self.committee, partial(check_receipt, self.committee))
-        self.attendance, self.decisions, self.off = Attendance({}), {}, set()
+        self.attendance, self.decisions, self.off = UptimeRecord({}), {}, set()
 
     @property
     def books(self):
@@ -333,7 +333,7 @@ def test_spare_candidates_wait_until_there_can_be_seven():
 
 def test_a_member_that_was_off_itself_waits_before_it_calls_another_silent():
     absent = bytes(32)
-    attendance = Attendance({absent: 0})
+    attendance = UptimeRecord({absent: 0})
     attendance.record_connected(SILENT_MS, [absent], [], ())
     assert attendance.list_silent(SILENT_MS + SHORT_ABSENCE_MS) == []
     assert attendance.list_silent(SILENT_MS + SHORT_ABSENCE_MS + 1) == [absent]

@@ -8,7 +8,7 @@ import pytest
 from msgspec import inspect
 
 from crdt import facts, log
-from crdt.document import Document
+from crdt.document import LedgerDocument
 from crdt.facts import FACT_BYTES_MAX, AnyFact, decode_fact, encode_fact
 from crdt.facts.auctions import BIDDERS_MAX, BUNDLES_MAX, UNITS_MAX, AuctionTerms, Lot
 from crdt.facts.votes import OPTION_CHARACTERS_MAX, QUESTIONS_MAX, SEATS_MAX
@@ -133,7 +133,7 @@ def test_readers_of_the_log_follow_a_snapshot_in_parts(monkeypatch):
     market = Market(*mix(24))
     rate(market, market.workers)
     parts = market.of(facts.Snapshot)
-    view, document = ReputationView(), Document(1)
+    view, document = ReputationView(), LedgerDocument(1)
     for fact in (*market.state.genesis_facts(), *market.of(facts.Settled), parts[0]):
         view.apply(fact)
     with pytest.raises(InvalidSnapshot):

@@ -7,8 +7,8 @@ from protocols.agents.strategies import Cost
 from protocols.genesis import Parameters
 from protocols.ledger.sampling import compute_bond_at_risk, count_items_min
 from protocols.tasks.pack_sizes import MeasuredTask, choose_pack_size
-from protocols.tasks.quotes import RequestedTerms, Seller, Supply, make_quote
-from protocols.tasks.task_plan import Demand, plan_tasks
+from protocols.tasks.quotes import QuotedSeller, RequestedTerms, SellerSupply, make_quote
+from protocols.tasks.task_plan import TaskDemand, plan_tasks
 from tests.ledger.rules.spot_town import SpotTown
 from tests.ledger.rules.world import CAPABILITY
 
@@ -16,7 +16,7 @@ SPOT = TaskTerms(checks="spot", check_fee=32)
 
 
 def plan(town, terms, budget=15):
-    demand = Demand(CAPABILITY, 100, budget, 600_000, terms=terms)
+    demand = TaskDemand(CAPABILITY, 100, budget, 600_000, terms=terms)
     return plan_tasks(town.state, town.keys["alice"], demand)
 
 
@@ -47,7 +47,7 @@ def test_short_items_are_packed_until_the_smallest_bond_covers_two_packs():
 def test_the_budget_falls_to_what_the_least_bond_covers_as_far_as_the_asks_allow():
     state, budgets = SpotTown().state, []
     for ask in (4, 12, 40):
-        supply = Supply([Seller(bytes([n]) * 32, True, Cost(ask)) for n in range(3)])
+        supply = SellerSupply([QuotedSeller(bytes([n]) * 32, True, Cost(ask)) for n in range(3)])
         budgets.append(make_quote(state, supply, RequestedTerms(0, SPOT)).budget)
     assert budgets == [6, 15, 60]
 

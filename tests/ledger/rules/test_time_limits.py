@@ -16,7 +16,7 @@ from devnet.vectors.scenarios.village import (
     SECOND_PRICE,
     SERVED,
     SERVICE,
-    Village,
+    VectorVillage,
 )
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from identity.schema import U63_MAX
@@ -51,7 +51,7 @@ def _checks_for_any_fee(monkeypatch):
     monkeypatch.setattr(Planner, "is_check_paid", lambda *_: True)
 
 
-class Workshop(Village):
+class Workshop(VectorVillage):
     def __init__(self, workers, offered):
         super().__init__(semantics=7)
         self.workers = [self.hire(f"w{number}", 10_000) for number in range(workers)]

@@ -57,15 +57,15 @@ class CloseTown(SpotTown):
             asked = (
                 x for x in list_pending_checks(task) if self.differ(name, x.found, claimed[x.item])
             )
-            return spot.Sample((), refused=tuple(x.party for x in asked))
+            return spot.SpotSample((), refused=tuple(x.party for x in asked))
         numbers = self.planners[name].list_sampled(self.state, duty)
         if claimed is None or not numbers:
-            return spot.Sample(leaves, claimed, spot.Finding())
+            return spot.SpotSample(leaves, claimed, spot.SpotFinding())
         far = [at for at, n in enumerate(numbers) if self.differ(name, leaves[at], claimed[n])]
         at = spot.choose_item_to_prove(task, self.planners[name].derive_spot_salt(task), far)
         others = (x for x in list_dissents(task) if far and x.item == numbers[at])
         near = next((x.party for x in others if not self.differ(name, x.found, leaves[at])), None)
-        return spot.Sample(leaves, claimed, spot.Finding(tuple(far), at, 7, near))
+        return spot.SpotSample(leaves, claimed, spot.SpotFinding(tuple(far), at, 7, near))
 
     def buy(self, items=ITEMS, **terms):
         return super().buy(items, **{"checks": "all_within_tolerance", "tolerance": 5} | terms)

@@ -5,15 +5,15 @@ from dataclasses import replace
 from crdt import facts
 from crdt.facts import COMMON
 from crdt.tasks import fold_task
-from protocols.agents.findings import Output
+from protocols.agents.findings import HeldOutput
 from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 from protocols.ledger.state import EconomyState
 from tests.ledger.rules.world import CAPABILITY, World, check_receipt, digest
 
 HOUR_MS = 3_600_000
-RIGHT = Output(digest("right"), 7)
+RIGHT = HeldOutput(digest("right"), 7)
 
 
 class Town(World):
@@ -63,7 +63,7 @@ class Town(World):
             self.timed[name] = (self.run_ms,)
         if queue and queue[0][1] is None:
             queue[0][1] = self.time_ms + self.run_ms
-        load = Load(1, self.timed[name], len(queue), len(queue) * sum(self.timed[name]))
+        load = CapabilityLoad(1, self.timed[name], len(queue), len(queue) * sum(self.timed[name]))
         findings = replace(self.find(name, "right"), loads={CAPABILITY: load})
         return self.planners[name].plan_operations(self.state, done, findings=findings)
 

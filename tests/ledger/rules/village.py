@@ -40,7 +40,7 @@ MEMBERS = tuple(sorted(PrivateKey(digest(name)).public for name in "abcd"))
 SPARE, ALICE, BOB = (PrivateKey(digest(name)).public for name in ("e", "alice", "bob"))
 
 
-class Place:
+class VillagePlace:
     """One committee: its state, its log, and the epoch that ordered each entry."""
 
     def __init__(self, founding: Founding, committee: Committee) -> None:
@@ -150,7 +150,7 @@ def make_crossing(fact: Exported) -> Crossing:
     return Crossing(fact.number, fact.operation, fact.account, fact.to, fact.amount)
 
 
-def make_main(semantics: int = 1, **parameters: int) -> Place:
+def make_main(semantics: int = 1, **parameters: int) -> VillagePlace:
     genesis = Genesis(
         name="village",
         created_ms=START_MS,
@@ -159,10 +159,12 @@ def make_main(semantics: int = 1, **parameters: int) -> Place:
         parameters=Parameters(**parameters),
         semantics=semantics,
     )
-    return Place(genesis, genesis.make_committee())
+    return VillagePlace(genesis, genesis.make_committee())
 
 
-def form(parent: Place, name: str = "work", members: Sequence[bytes] = MEMBERS) -> Place:
+def form(
+    parent: VillagePlace, name: str = "work", members: Sequence[bytes] = MEMBERS
+) -> VillagePlace:
     """The committee of these members, formed by `parent`, each with a share of bond and free."""
     body = FormCommittee(name, tuple(members), SHARE, SHARE, 60_000)
     nonce = parent.state.next_nonce(ALICE)
@@ -173,4 +175,4 @@ def form(parent: Place, name: str = "work", members: Sequence[bytes] = MEMBERS) 
     formed = facts[-1]
     assert isinstance(formed, CommitteeFormed)
     position, rules = parent.state.position, parent.state.parameters
-    return Place(*derive_founding(parent.state.committee, position, formed, rules))
+    return VillagePlace(*derive_founding(parent.state.committee, position, formed, rules))

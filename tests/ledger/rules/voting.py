@@ -3,7 +3,7 @@
 import hashlib
 
 from crdt.facts.votes import AnswerForm, VoteTerms
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from protocols.tasks.votes.answers import read_output
 
 FORM = AnswerForm("choice", ("yes", "no", "maybe"))
@@ -33,6 +33,6 @@ def answer(state, duties, word):
             output = "\n".join(lines if is_answer else ["yes"] * terms.questions)
             failed = word.startswith("fail")
             found[duty.task, duty.round] = (
-                Failure("crashed") if failed else read_output(terms, output.encode())
+                RunFailure("crashed") if failed else read_output(terms, output.encode())
             )
     return found

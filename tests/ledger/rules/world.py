@@ -9,7 +9,7 @@ from msgspec import UNSET
 from crdt.facts import Fact, OfferedCapability, TaskTerms, Verification
 from identity import cbor, keys, schema
 from identity.errors import InvalidSchema
-from protocols.agents.findings import Failure, Findings, Output
+from protocols.agents.findings import Findings, HeldOutput, RunFailure
 from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.genesis import Allotment, Genesis, Member, Parameters, compute_committee_id
@@ -166,16 +166,16 @@ class World:
             pairs += [(name, asking)] if asking is not None else []
         return pairs
 
-    def make_outcomes(self, output: str) -> dict[bytes, Failure | Output]:
+    def make_outcomes(self, output: str) -> dict[bytes, RunFailure | HeldOutput]:
         """What an agent that finds `output` says of every task; "fail" or "fail REASON": none."""
         reason = output.removeprefix("fail").strip() or "crashed"
-        outcome = Failure(reason) if output.startswith("fail") else Output(digest(output), 7)
+        outcome = RunFailure(reason) if output.startswith("fail") else HeldOutput(digest(output), 7)
         return {task.task: outcome for task in self.state.tasks()}
 
     def find(self, name: str, word: str) -> Findings:
         """A number is a score, members hold what is delivered, and heartbeats come in time."""
         duties = self.state.duties(self.keys[name])
-        score = int(word) if word.isdecimal() else Failure("crashed")
+        score = int(word) if word.isdecimal() else RunFailure("crashed")
         holders = self.members[: self.committee.f + 1]
         blob = digest(word)
         receipts = tuple(

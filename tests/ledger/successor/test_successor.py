@@ -16,7 +16,7 @@ from node.home.folder import Home
 from node.ledger.successor import commands, offers, switch
 from node.maintenance.backup_file import DATABASES, SMALL_PARTS
 from node.problem import Problem
-from protocols.calls.accounts import PURPOSE, Account, apply_payments
+from protocols.calls.accounts import PURPOSE, CallAccount, apply_payments
 from protocols.calls.rates import MICRO
 from protocols.calls.tabs import Total, verify_total
 from protocols.genesis import InvalidGenesis, dump_genesis, parse_genesis
@@ -105,7 +105,7 @@ def test_unclaimed_earnings_become_a_debt(village):
     books = village.chain.state.books
     (tab,) = books.tabs
     committee = found(village).make_committee()
-    owed = [Account(tab.buyer, tab.seller, b"former", 5 * MICRO)]
+    owed = [CallAccount(tab.buyer, tab.seller, b"former", 5 * MICRO)]
     totals = [(tab.buyer, Total(tab.seller, tab.number, 3, 70 * MICRO))]
     (bought,) = carry_debts(books, owed, totals, village.keys["alice"], committee)
     (sold,) = carry_debts(books, owed, totals, village.keys["m2"], committee)
@@ -118,7 +118,7 @@ def test_a_payment_that_the_successor_lacks_is_owed_again(village):
     key = later.keys["alice"]
     seller = later.keys["m2"].public
     later.act(("alice", Prepay(seller, PURPOSE, 5)))
-    paid = apply_payments(Account(key.public, seller, b"", 5 * MICRO), later.chain.state.books)
+    paid = apply_payments(CallAccount(key.public, seller, b"", 5 * MICRO), later.chain.state.books)
     assert not paid.owed
     committee = found(village).make_committee()
     for source, owed in ((village, 5 * MICRO), (later, 0)):
@@ -144,7 +144,9 @@ def test_a_move_keeps_the_rights_of_peers_and_names_lifted_bans(village, tmp_pat
         set_key(home.config_path, "sharing", right, [compute_peer_id(village.keys[name].public)])
     (home.path / "inviters.json").touch()
     before = load_config(home.config_path).sharing
-    commands._confirm_and_switch(home, offers.Offer(b"", found(village), books, None, {}), True)
+    commands._confirm_and_switch(
+        home, offers.CheckedSuccessor(b"", found(village), books, None, {}), True
+    )
     assert load_config(home.config_path).sharing == before
     assert (home.path / "inviters.json").exists()
     assert compute_peer_id(village.keys["m3"].public) in capsys.readouterr().err
@@ -161,7 +163,7 @@ class Crash(BaseException):
 def test_a_crash_at_any_rename_loses_nothing(village, tmp_path, monkeypatch):
     genesis = found(village)
     key = village.keys["m1"]
-    offer = offers.Offer(
+    offer = offers.CheckedSuccessor(
         encode_offer(genesis, prove(village)), genesis, village.chain.state.books, None, {}
     )
     moved = ("votes.sqlite3", "ledger.sqlite3", "ledger.sqlite3-wal", "call-totals")

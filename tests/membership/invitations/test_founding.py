@@ -9,7 +9,7 @@ from node.home.folder import Home, read_genesis
 from node.membership.invitations import founding
 from node.membership.invitations.founding import (
     HELLO,
-    Founder,
+    FounderIntroduction,
     Meeting,
     read_founder,
     read_founders,
@@ -88,7 +88,7 @@ def test_a_list_that_is_none_is_refused(text):
 
 
 def test_what_a_founder_says_is_read_and_nonsense_is_not():
-    assert read_founder(b'{"peer":"12D3","made_ms":7}') == Founder("12D3", 7)
+    assert read_founder(b'{"peer":"12D3","made_ms":7}') == FounderIntroduction("12D3", 7)
     for answer in (
         *(b"", b"[]", b'{"peer":"12D3"}', b'{"peer":"\xca","made_ms":7}'),
         b'{"peer":"12D3","made_ms":-1}',

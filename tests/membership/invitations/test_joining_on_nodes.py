@@ -4,7 +4,7 @@ import pytest
 
 from identity.keys import PrivateKey
 from node.home.built_in import FILE_STATS
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.membership.invitations.commands.volunteering import has_volunteered
 from node.schemas.tasks import TaskRequest
 from tests.system.conftest import DURATION_MS, PATIENT
@@ -24,7 +24,7 @@ def village(tmp_path_factory):
     )
     for node in network.nodes:
         (node.home.path / "words.py").write_text("def shout(data):\n    return data.upper()\n")
-        shout = Capability(name="shout", kind="python", target="words:shout")
+        shout = CapabilityConfig(name="shout", kind="python", target="words:shout")
         network.configure(node, {}, [shout, FILE_STATS])
     try:
         network.start()

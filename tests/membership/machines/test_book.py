@@ -8,12 +8,12 @@ from identity.keys import compute_peer_id
 from node.home.folder import Home
 from node.membership.machines.book import MachineBook
 from node.membership.machines.exchange import MachineExchange
-from node.membership.machines.file import Terms, end_joining
+from node.membership.machines.file import JoiningTerms, end_joining
 from node.membership.machines.joining import Joining
 from node.problem import Problem
 from node.service_set import ServiceSet
 from protocols.membership.machines.messages import MachinesRecords
-from protocols.membership.machines.roster import Roster
+from protocols.membership.machines.roster import MachineRoster
 from tests.membership.machines.test_roster import GROUP, KEYS, add, remove
 
 A, B, C, X = (KEYS[name].public for name in "abcx")
@@ -31,7 +31,7 @@ def book(tmp_path):
         main=SimpleNamespace(committee=SimpleNamespace(is_member=lambda _: False)),
     )
     book = MachineBook(node)
-    book.adopt(Roster(GROUP, BEGUN))
+    book.adopt(MachineRoster(GROUP, BEGUN))
     return book
 
 
@@ -52,7 +52,7 @@ THEFTS = {
 
 @pytest.mark.parametrize("theft", THEFTS)
 async def test_one_command_restores_the_owners_roster_for_good(book, theft):
-    owners = Roster(GROUP, [*BEGUN, remove("c", "x", "abc")])
+    owners = MachineRoster(GROUP, [*BEGUN, remove("c", "x", "abc")])
     book.merge(THEFTS[theft])
     book.note_rival(C, owners)
     assert doubts(book, C)
@@ -60,14 +60,20 @@ async def test_one_command_restores_the_owners_roster_for_good(book, theft):
     await book.load()
     book.merge(THEFTS[theft])
     assert (book.others, doubts(book, C)) == ({A, C}, False)
-    assert Roster(GROUP, [*owners.records, *book.roster.records]).machines.keys() == {A, B, C}
+    assert MachineRoster(GROUP, [*owners.records, *book.roster.records]).machines.keys() == {
+        A,
+        B,
+        C,
+    }
 
 
 def test_removing_the_lost_machine_first_drops_the_owner_nowhere(book):
     book.merge([remove("x", "c", "abx")])
     assert not doubts(book, C)
     book.remove(X)
-    assert C in Roster(GROUP, [*BEGUN, remove("c", "x", "abc"), *book.roster.records]).machines
+    assert (
+        C in MachineRoster(GROUP, [*BEGUN, remove("c", "x", "abc"), *book.roster.records]).machines
+    )
     assert doubts(book, C)
     book.reinstate(C)
     assert book.others == {A, C}
@@ -82,7 +88,7 @@ def test_a_machine_reinstates_itself_and_earlier_removals_stand(book):
 
 def test_a_thiefs_objection_changes_nothing_and_can_be_dismissed(book):
     book.merge([remove("c", "x", "abc")])
-    book.note_rival(X, Roster(GROUP, [*BEGUN, remove("x", "c", "abx")]))
+    book.note_rival(X, MachineRoster(GROUP, [*BEGUN, remove("x", "c", "abx")]))
     assert (book.others, doubts(book, X)) == ({A, C}, True)
     book.remove(X)
     assert not doubts(book, X)
@@ -95,10 +101,10 @@ def test_a_removal_that_was_made_here_is_final(book):
 
 
 async def test_a_restore_ends_the_open_lines(book, tmp_path):
-    book.change(invitations={"00": Terms(8, 1 << 60)})
+    book.change(invitations={"00": JoiningTerms(8, 1 << 60)})
     end_joining(Home(tmp_path))
     await book.load()
-    assert book.stored.invitations == {"00": Terms(8, 0)}
+    assert book.stored.invitations == {"00": JoiningTerms(8, 0)}
 
 
 async def test_a_restored_home_adds_machines_only_after_the_owners_removals(book):

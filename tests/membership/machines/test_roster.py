@@ -13,7 +13,7 @@ from protocols.membership.machines.records import (
     MachineRemoved,
     sign_change,
 )
-from protocols.membership.machines.roster import RECORDS_MAX, MachineGroup, Roster
+from protocols.membership.machines.roster import RECORDS_MAX, MachineGroup, MachineRoster
 
 KEYS = {name: PrivateKey(name.encode() * 32) for name in "abcxyz"}
 GROUP = MachineGroup(bytes(32), KEYS["a"].public)
@@ -34,7 +34,7 @@ BEGUN = [add("a", "b", 1), add("a", "x", 1)]
 
 
 def list_after(*records):
-    roster = Roster(GROUP, [*BEGUN, *records])
+    roster = MachineRoster(GROUP, [*BEGUN, *records])
     return "".join(name for name, key in KEYS.items() if key.public in roster.machines)
 
 
@@ -61,12 +61,12 @@ def test_a_machine_that_left_with_its_inviter_can_join_again():
 def test_records_of_strangers_and_of_other_groups_do_not_count():
     assert list_after(add("y", "y", 2), remove("y", "a", "")) == "abx"
     with pytest.raises(InvalidBytes):
-        Roster(MachineGroup(b"1" * 32, GROUP.first), BEGUN)
+        MachineRoster(MachineGroup(b"1" * 32, GROUP.first), BEGUN)
 
 
 def test_a_full_roster_still_takes_a_removal():
     changes = (MachineAdded(number.to_bytes(32), bytes(16)) for number in range(RECORDS_MAX))
-    roster = Roster(GROUP, [*BEGUN, *(sign_change(KEYS["x"], GROUP.id, x) for x in changes)])
+    roster = MachineRoster(GROUP, [*BEGUN, *(sign_change(KEYS["x"], GROUP.id, x) for x in changes)])
     assert len(roster.machines) == MACHINES_MAX
     roster.apply(remove("a", "x", "ab"))
     assert len(roster.machines) == 2
@@ -75,11 +75,11 @@ def test_a_full_roster_still_takes_a_removal():
 def test_the_kept_records_give_the_same_roster_after_a_restart():
     dice = random.Random(1)
     for _ in range(50):
-        roster = Roster(GROUP, BEGUN)
+        roster = MachineRoster(GROUP, BEGUN)
         for _ in range(30):
             pair = dice.choices(list(KEYS), k=2)
             if dice.random() < 0.8:
                 roster.apply(add(*pair, dice.randrange(8)))
             else:
                 roster.apply(remove(*pair, dice.sample(list(KEYS), 3)))
-        assert vars(Roster(GROUP, roster.records)) == vars(roster)
+        assert vars(MachineRoster(GROUP, roster.records)) == vars(roster)

@@ -15,5 +15,5 @@ async def test_a_gatekeeper_without_the_feature_is_sent_nothing_and_admits_nobod
         transport=SimpleNamespace(features=SimpleNamespace(ask=decline)),
         send_to=lambda *message: sent.append(message),
     )
-    assert await application.Application(node)._ask_gatekeeper(bytes(32)) == "waiting"
+    assert await application.SeatApplication(node)._ask_gatekeeper(bytes(32)) == "waiting"
     assert sent == []

@@ -3,9 +3,9 @@
 import pytest
 
 from identity.keys import compute_peer_id
-from node.membership.seats.application import Application
+from node.membership.seats.application import SeatApplication
 from node.membership.seats.bottlenecks import Paths
-from node.membership.seats.gate import Gate
+from node.membership.seats.gate import SeatGate
 from node.membership.seats.views import describe_reliance
 from tests.ledger.recovery.group import open_group, until
 
@@ -45,8 +45,8 @@ async def test_four_members_depend_on_the_only_one_that_can_be_dialled(tmp_path)
         ann = group.founder
         hidden = [await group.add(name, is_hidden=True) for name in ("bob", "cy", "di")]
         for each in hidden:
-            ann.node.services[Gate].decide(each.key.public, True)
-            await each.node.services[Application].join(each.place, 10_000)
+            ann.node.services[SeatGate].decide(each.key.public, True)
+            await each.node.services[SeatApplication].join(each.place, 10_000)
 
         def list_seen():
             return {describe_reliance(each.place) for each in (ann, *hidden)}

@@ -5,10 +5,10 @@ import pytest
 from identity.keys import compute_peer_id
 from node.machine import clock
 from node.membership.seats import application, readiness, steward
-from node.membership.seats.application import Application
+from node.membership.seats.application import SeatApplication
 from node.membership.seats.book import SeatBook
-from node.membership.seats.file import Request
-from node.membership.seats.gate import Gate
+from node.membership.seats.file import StoredSeatRequest
+from node.membership.seats.gate import SeatGate
 from node.membership.seats.steward import Steward
 from node.membership.seats.views import describe_reliance, list_applicants
 from node.monitoring.alarms import list_warnings
@@ -49,19 +49,19 @@ def name(owner):
 
 
 def admit(member, applicant):
-    member.node.services[Gate].decide(applicant.key.public, True)
+    member.node.services[SeatGate].decide(applicant.key.public, True)
 
 
 async def ask(owner):
     try:
-        await owner.node.services[Application].join(owner.place, 10_000)
+        await owner.node.services[SeatApplication].join(owner.place, 10_000)
     except Problem as problem:
         return problem.type
     return None
 
 
 def volunteer(owner):
-    owner.node.services[SeatBook].change(request=Request(None, is_volunteer=True))
+    owner.node.services[SeatBook].change(request=StoredSeatRequest(None, is_volunteer=True))
 
 
 def list_waits(member):

@@ -7,8 +7,8 @@ from node.membership.invitations.book import derive_key
 from node.membership.invitations.schemas import InvitationOrder
 from node.membership.invitations.service import InvitationService
 from node.membership.seats import application
-from node.membership.seats.application import Application
-from node.membership.seats.gate import Gate
+from node.membership.seats.application import SeatApplication
+from node.membership.seats.gate import SeatGate
 from node.monitoring.alarms import list_warnings
 from node.problem import Problem
 from protocols.ledger.operations.operation import Bond, JoinCommittee, Transfer
@@ -27,18 +27,20 @@ def _asks_often(monkeypatch):
 async def ask(owner, bond=None):
     """The problem's type, or None if the owner got its seat."""
     try:
-        await owner.node.services[Application].join(owner.place, bond)
+        await owner.node.services[SeatApplication].join(owner.place, bond)
     except Problem as problem:
         return problem.type
     return None
 
 
 def decide(founder, applicant, is_admitted=True):
-    founder.node.services[Gate].decide(applicant.key.public, is_admitted)
+    founder.node.services[SeatGate].decide(applicant.key.public, is_admitted)
 
 
 def list_applicants(founder):
-    return [(each.peer_id, each.state) for each in founder.node.services[Gate].list_applicants()]
+    return [
+        (each.peer_id, each.state) for each in founder.node.services[SeatGate].list_applicants()
+    ]
 
 
 async def wait_seated(group, owner):
@@ -72,7 +74,7 @@ async def test_a_request_can_be_refused_and_withdrawn(tmp_path):
         decide(ann, bob, is_admitted=False)
         await until(lambda: "refused" in " ".join(list_warnings(bob.node)), "Bob is told")
         assert await ask(bob) == "seat-awaited"
-        assert bob.node.services[Application].withdraw(bob.place)
+        assert bob.node.services[SeatApplication].withdraw(bob.place)
         await until(lambda: not list_applicants(ann), "the request is gone")
         assert not list_warnings(bob.node)
 

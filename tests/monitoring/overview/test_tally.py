@@ -10,7 +10,7 @@ from node.monitoring.overview.schemas import Period
 from node.monitoring.overview.tally import (
     DAY_MS,
     RETENTION_MS,
-    Tally,
+    CreditTally,
     compute_runway_ms,
     join_periods,
 )
@@ -24,7 +24,7 @@ def end(outcome, *moves):
 
 
 def test_a_burned_deposit_is_a_fine_and_a_burned_price_is_not():
-    tally = Tally(ME)
+    tally = CreditTally(ME)
     tally.add(end("settled", Move(ME, "locked", COMMON, "burned", 3)), 1)
     tally.add(end("settled", Move(ME, "escrow", COMMON, "burned", 10)), 2)
     tally.add(end("settled", Move(ME, "escrow", ME, "free", 99)), 3)
@@ -35,7 +35,7 @@ def test_a_burned_deposit_is_a_fine_and_a_burned_price_is_not():
 
 
 def test_fees_are_counted_apart_from_work():
-    tally = Tally(ME)
+    tally = CreditTally(ME)
     moves = (
         Move(ME, "escrow", SELLER, "free", 10),
         Move(ME, "escrow", COMMON, "treasury", 1),
@@ -47,7 +47,7 @@ def test_fees_are_counted_apart_from_work():
 
 
 def test_only_the_buyer_hears_of_a_failure_and_only_for_a_day():
-    tallies = Tally(ME), Tally(SELLER)
+    tallies = CreditTally(ME), CreditTally(SELLER)
     for each in tallies:
         each.add(end("failed", Move(ME, "escrow", SELLER, "free", 1)), 5)
     assert [each.failed for each in tallies] == [{TASK: 5}, {}]

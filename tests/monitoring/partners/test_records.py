@@ -6,7 +6,7 @@ import pytest
 
 from crdt.facts import TaskTerms
 from crdt.facts.resources import AVOIDED_MAX
-from crdt.reputation import FOUNDER_GOOD, Masses
+from crdt.reputation import FOUNDER_GOOD, SellerMasses
 from econode.schemas.commands import CommandBid, CommandBids
 from node.commands.peers.standings import render_opinions
 from node.monitoring.partners import score_history
@@ -19,7 +19,7 @@ from node.problem import Problem
 from node.schemas.views import Score
 from node.services.avoided import exclude_avoided
 from node.services.direct_scores import DirectScores
-from protocols.calls.routing import SellerRecord
+from protocols.calls.routing import CallExperience
 
 KEYS = [bytes([number]) * 32 for number in range(AVOIDED_MAX + 4)]
 WORK = b"w" * 32
@@ -39,7 +39,7 @@ def test_machines_are_listed_as_a_person_would_sort_them():
 
 
 def test_a_founders_fading_score_is_no_record():
-    faded = Masses(FOUNDER_GOOD).fold([]).fold([]).good
+    faded = SellerMasses(FOUNDER_GOOD).fold([]).fold([]).good
     masses = {b"idle": (faded, 0), b"worker": (faded + 1, 0), b"liar": (0, 1)}
     scores = [SimpleNamespace(agent=x, good=g, bad=b, score_ppm=1) for x, (g, b) in masses.items()]
     view = SimpleNamespace(number=2, scores=lambda: scores, explain=lambda _: ())
@@ -74,8 +74,8 @@ async def test_an_unreadable_history_is_a_warning(tmp_path, text):
     ],
 )
 def test_a_calls_winner_is_explained_by_its_greatest_advantage(price, fields, reason):
-    winner = SellerRecord(KEYS[0], **fields)
-    assert explain_call(winner, [(winner, price), (SellerRecord(KEYS[1]), 100)], 0) == reason
+    winner = CallExperience(KEYS[0], **fields)
+    assert explain_call(winner, [(winner, price), (CallExperience(KEYS[1]), 100)], 0) == reason
 
 
 def test_a_commands_note_explains_only_its_own_winner():
@@ -105,7 +105,7 @@ def test_a_task_names_the_avoided_sellers_that_offer_its_work_first():
 
 
 def test_the_score_for_commands_is_derived_in_the_figures_that_are_shown():
-    masses = Masses(300_000, 1_000_000)
+    masses = SellerMasses(300_000, 1_000_000)
     score = Score("bob", masses.good, masses.bad, masses.score_ppm(), False)
     opinions = (Opinion("me", 1, 1, 0, 200_000, 1_000_000),)
     fields = {"score_ppm": score.score_ppm, "record": "", "buyers": 2, "opinions": opinions}

@@ -7,7 +7,7 @@ import trio
 
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from node.network.replication.blobs import Blobs
+from node.network.replication.blobs import BlobExchange
 
 ABSENT, HOLDER, TAKER = (bytes([number]) * 32 for number in (1, 2, 3))
 
@@ -23,7 +23,9 @@ async def test_connected_holders_are_asked_first(tmp_path, nursery, was_connecte
 
     for key in (HOLDER, TAKER):
         store = AsyncBlobStore(BlobStore(tmp_path / key.hex(), bytes_max=1 << 20))
-        nodes[key] = Blobs(store, partial(send, key), lambda: int(1_000 * trio.current_time()))
+        nodes[key] = BlobExchange(
+            store, partial(send, key), lambda: int(1_000 * trio.current_time())
+        )
         nodes[key].recipients.is_party = lambda *_: True
         nursery.start_soon(nodes[key].run)
     for is_up in (True, False) * was_connected:

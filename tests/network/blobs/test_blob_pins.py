@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from crdt.facts import TaskEnded, TaskOpened
-from node.network.replication.blob_pins import Keeper
+from node.network.replication.blob_pins import BlobPinner
 from node.network.replication.blob_store import BlobStore
-from protocols.step import Executed
+from protocols.step import BatchToStore
 
 ME, OTHER = b"m" * 32, b"o" * 32
 INPUT, RESULTS = b"i" * 300, [b"mine" * 75, b"hers" * 75]
@@ -19,7 +19,7 @@ def digest(data):
 
 
 def execute(keeper, *facts):
-    keeper.on_executed(Executed(b"", 1, b"", 0, (), (), (), None, facts))
+    keeper.on_executed(BatchToStore(b"", 1, b"", 0, (), (), (), None, facts))
 
 
 def open_task(task, requester):
@@ -40,7 +40,7 @@ def find_left(store):
 
 
 def test_inputs_stay_while_their_task_is_under_way_and_own_results_longest(store):
-    keeper = Keeper(SimpleNamespace(tasks=list), store, ME)
+    keeper = BlobPinner(SimpleNamespace(tasks=list), store, ME)
     execute(keeper, open_task(b"1" * 32, ME), open_task(b"2" * 32, OTHER))
     execute(keeper, TaskEnded(b"1" * 32, "settled", digest(RESULTS[0])))
     store.put(b"x" * 300)
@@ -53,7 +53,7 @@ def test_inputs_stay_while_their_task_is_under_way_and_own_results_longest(store
 
 def test_the_result_of_a_task_that_came_with_a_transferred_state_is_kept(store):
     tasks = []
-    keeper = Keeper(SimpleNamespace(tasks=lambda: tasks), store, ME)
+    keeper = BlobPinner(SimpleNamespace(tasks=lambda: tasks), store, ME)
     tasks.append(SimpleNamespace(task=b"1" * 32, requester=ME, input=digest(INPUT), output=None))
     keeper.on_transferred(None)
     execute(keeper, TaskEnded(b"1" * 32, "settled", digest(RESULTS[0])))
@@ -72,7 +72,7 @@ async def test_results_of_earlier_runs_are_found_in_the_ledger(store):
         assert (committee, state, requester) == (b"c" * 32, "settled", ME)
         return [row for row in rows if after is None or row.task > after][:1]
 
-    keeper = Keeper(SimpleNamespace(tasks=list), store, ME)
+    keeper = BlobPinner(SimpleNamespace(tasks=list), store, ME)
     await keeper.recall(SimpleNamespace(read_tasks=read_tasks), b"c" * 32)
     for data in (b"x" * 300, b"y" * 300):
         store.put(data)

@@ -8,7 +8,7 @@ import trio.testing
 
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from node.network.replication.blobs import WORK_WAITING_MAX, Blobs
+from node.network.replication.blobs import WORK_WAITING_MAX, BlobExchange
 from protocols.network.blob_messages import BlobChunk
 
 FLOODER, PARTNER, BUSY = (bytes([number]) * 32 for number in (1, 2, 3))
@@ -24,7 +24,9 @@ async def test_an_own_transfer_survives_a_full_queue(tmp_path, nursery, transfer
 
     for key in (PARTNER, BUSY):
         store = AsyncBlobStore(BlobStore(tmp_path / key.hex(), bytes_max=1 << 20))
-        nodes[key] = Blobs(store, partial(send, key), lambda: int(1_000 * trio.current_time()))
+        nodes[key] = BlobExchange(
+            store, partial(send, key), lambda: int(1_000 * trio.current_time())
+        )
         nodes[key].recipients.is_party = lambda *_: True
     holder, taker = (PARTNER, BUSY) if transfer == "fetch" else (BUSY, PARTNER)
     digest = await nodes[holder].store.put(b"7 bytes")

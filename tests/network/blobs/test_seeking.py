@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from protocols.network import blobs
-from protocols.network.blob_messages import CHUNK_BYTES, Complete, Failed
+from protocols.network.blob_messages import CHUNK_BYTES, BlobFetchFailed, Complete
 from tests.network.blobs.test_transfers import BLOB, DIGEST, A, B, C, Host, World
 
 
@@ -41,8 +41,8 @@ def test_who_does_not_hold_it_or_is_silent_is_told_apart() -> None:
     world.run()
     assert world.now_ms == blobs.STRIKES_MAX * blobs.OFFER_TIMEOUT_MS
     assert taker.events == [
-        Failed(DIGEST, "it does not hold it"),
-        Failed(DIGEST, "it does not answer"),
+        BlobFetchFailed(DIGEST, "it does not hold it"),
+        BlobFetchFailed(DIGEST, "it does not answer"),
     ]
 
 

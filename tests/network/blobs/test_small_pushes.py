@@ -9,7 +9,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from node.network.replication.async_blob_store import SMALL_BYTES, AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from node.network.replication.blobs import Blobs
+from node.network.replication.blobs import BlobExchange
 from protocols.network.blob_messages import BlobChunk, BlobHave, BlobOffer, BlobWant
 
 HOLDER, TAKER = bytes([1]) * 32, bytes([2]) * 32
@@ -22,7 +22,7 @@ class Pair:
         self.nodes, self.air, self.sent, self.nursery = {}, [], [], nursery
         for key in (HOLDER, TAKER):
             store = AsyncBlobStore(BlobStore(folder / key.hex(), bytes_max=1 << 20))
-            self.nodes[key] = Blobs(store, partial(self._send, key), lambda: 0)
+            self.nodes[key] = BlobExchange(store, partial(self._send, key), lambda: 0)
             nursery.start_soon(self.nodes[key].run)
 
     def _send(self, sender, peer, message):

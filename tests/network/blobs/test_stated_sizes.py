@@ -7,7 +7,7 @@ import trio
 
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from node.network.replication.blobs import Blobs, BlobUnavailable
+from node.network.replication.blobs import BlobExchange, BlobUnavailable
 
 HOLDER, TAKER = bytes([1]) * 32, bytes([2]) * 32
 
@@ -18,7 +18,7 @@ async def test_a_wrong_size_hides_no_blob(tmp_path, nursery, stated):
     for key in (HOLDER, TAKER):
         store = AsyncBlobStore(BlobStore(tmp_path / key.hex(), bytes_max=1 << 20))
         send = partial(lambda me, peer, message: nodes[peer].handle(me, message), key)
-        nodes[key] = Blobs(store, send, lambda: int(1_000 * trio.current_time()))
+        nodes[key] = BlobExchange(store, send, lambda: int(1_000 * trio.current_time()))
         nodes[key].recipients.is_party = lambda *_: True
         nursery.start_soon(nodes[key].run)
     digest = await nodes[HOLDER].store.put(b"7 bytes")

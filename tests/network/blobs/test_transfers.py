@@ -14,23 +14,23 @@ from protocols.network import blobs
 from protocols.network.blob_messages import (
     CHUNK_BYTES,
     Action,
-    Answer,
-    Begin,
+    BeginBlob,
     BlobChunk,
+    BlobFetchFailed,
     BlobHave,
     BlobMissing,
     BlobOffer,
+    BlobOfferAnswer,
     BlobWant,
     Complete,
-    Failed,
     Lookup,
     Measure,
     Message,
     Misbehaved,
     OfferEnded,
-    Read,
-    Send,
-    Write,
+    ReadBlobPart,
+    SendBlobMessage,
+    WriteBlobPart,
 )
 from protocols.network.blobs import BlobTransfers
 
@@ -57,7 +57,7 @@ class Host:
         todo = list(actions)
         while todo:
             action = todo.pop(0)
-            if isinstance(action, Send):
+            if isinstance(action, SendBlobMessage):
                 if not self.mute:
                     out.append((self.name, action.peer, action.message))
             else:
@@ -67,9 +67,9 @@ class Host:
     def answer(self, action: Action, now_ms: int) -> list[Action]:
         match action:
             case Lookup(peer, digest):
-                answer = Answer.HELD if digest in self.held else Answer.WANTED
+                answer = BlobOfferAnswer.HELD if digest in self.held else BlobOfferAnswer.WANTED
                 return self.core.looked_up(peer, digest, answer, now_ms)
-            case Read(peer, digest, offset, size):
+            case ReadBlobPart(peer, digest, offset, size):
                 data = self.held.get(digest)
                 if data is not None:
                     data = data[offset : offset + size]
@@ -78,9 +78,9 @@ class Host:
             case Measure(peer, digest):
                 data = self.held.get(digest)
                 return self.core.measured(peer, digest, None if data is None else len(data))
-            case Begin(digest, size):
+            case BeginBlob(digest, size):
                 self.open[digest] = bytearray(size)
-            case Write(digest, offset, data):
+            case WriteBlobPart(digest, offset, data):
                 self.open[digest][offset : offset + len(data)] = data
             case Complete(digest):
                 data = bytes(self.open.pop(digest))
@@ -157,7 +157,7 @@ def test_loss_repeats_and_reordering_only_cost_time(seed: int, loss: float, repe
     world.do(taker, taker.core.fetch(DIGEST, len(BLOB), [A, C], 0))
     world.run()
     # Enough loss in a row may end a fetch, but then everybody is told.
-    ended = [event for event in taker.events if isinstance(event, Complete | Failed)]
+    ended = [event for event in taker.events if isinstance(event, Complete | BlobFetchFailed)]
     assert ended
     assert (taker.held.get(DIGEST) == BLOB) == (Complete(DIGEST) in ended)
     if loss < 0.02:
@@ -225,15 +225,15 @@ def test_after_mixed_sources_nobody_is_blamed_unheard() -> None:
 def test_no_holder_ends_in_failure_and_tells_who_offered() -> None:
     core = BlobTransfers()
     assert core.handle(A, BlobOffer(digest=DIGEST, size=9), 0) == [Lookup(A, DIGEST, 9)]
-    actions = core.looked_up(A, DIGEST, Answer.WANTED, 0)
-    assert actions[0] == Begin(DIGEST, 9)
+    actions = core.looked_up(A, DIGEST, BlobOfferAnswer.WANTED, 0)
+    assert actions[0] == BeginBlob(DIGEST, 9)
     for _ in range(blobs.STRIKES_MAX):
         now_ms = core.next_ms
         assert now_ms is not None
         actions = core.on_timer(now_ms)
     assert actions == [
-        Failed(DIGEST, "no holder delivers it"),
-        Send(A, BlobMissing(digest=DIGEST)),
+        BlobFetchFailed(DIGEST, "no holder delivers it"),
+        SendBlobMessage(A, BlobMissing(digest=DIGEST)),
     ]
     assert core.next_ms is None
 
@@ -245,13 +245,13 @@ def test_a_drip_of_chunks_between_timeouts_does_not_go_on_for_ever() -> None:
     for _ in range(blobs.TIMEOUTS_MAX):
         now_ms = core.next_ms or 0
         actions = core.on_timer(now_ms)
-        wants = [each.message for each in actions if isinstance(each, Send)]
+        wants = [each.message for each in actions if isinstance(each, SendBlobMessage)]
         if wants and isinstance(wants[0], BlobWant):
             want = wants[0]
             core.handle(
                 A, BlobChunk(digest=DIGEST, offset=want.offset, data=bytes(want.size)), now_ms
             )
-    assert actions == [Failed(DIGEST, "no holder delivers it")]
+    assert actions == [BlobFetchFailed(DIGEST, "no holder delivers it")]
 
 
 def test_chunks_nobody_asked_for_or_of_a_wrong_size() -> None:
@@ -262,9 +262,9 @@ def test_chunks_nobody_asked_for_or_of_a_wrong_size() -> None:
     assert core.handle(C, chunk, 0) == []
     bad, again = core.handle(A, chunk, 0)
     assert bad == Misbehaved(A, "a chunk of another size than asked for")
-    assert again == Send(C, BlobWant(digest=DIGEST, offset=0, size=10))
+    assert again == SendBlobMessage(C, BlobWant(digest=DIGEST, offset=0, size=10))
     good = BlobChunk(digest=DIGEST, offset=0, data=b"x" * 10)
-    assert core.handle(C, good, 0) == [Write(DIGEST, 0, b"x" * 10), Complete(DIGEST)]
+    assert core.handle(C, good, 0) == [WriteBlobPart(DIGEST, 0, b"x" * 10), Complete(DIGEST)]
     assert core.handle(C, good, 0) == []
     assert core.stored(DIGEST) == []
 
@@ -278,18 +278,18 @@ def test_everything_a_peer_can_start_is_bounded() -> None:
     offers = [core.handle(A, BlobOffer(digest=digest(i), size=9), 0) for i in range(99)]
     assert sum(map(len, offers)) == blobs.OFFERS_PEER_MAX
     for index in range(blobs.OFFERS_PEER_MAX):
-        core.looked_up(A, digest(index), Answer.WANTED, 0)
+        core.looked_up(A, digest(index), BlobOfferAnswer.WANTED, 0)
     assert core.handle(A, BlobOffer(digest=digest(99), size=9), 0) == []
     reads = [core.handle(A, BlobWant(digest=DIGEST, offset=i, size=1), 0) for i in range(99)]
     assert sum(map(len, reads)) == blobs.READS_PEER_MAX
     assert core.read_done(A, DIGEST, 0, 1, b"x") == [
-        Send(A, BlobChunk(digest=DIGEST, offset=0, data=b"x"))
+        SendBlobMessage(A, BlobChunk(digest=DIGEST, offset=0, data=b"x"))
     ]
     assert len(core.handle(A, BlobWant(digest=DIGEST, offset=99, size=1), 0)) == 1
     for index in range(100, 100 + blobs.FETCHES_MAX - blobs.OFFERS_PEER_MAX):
         core.fetch(digest(index), 9, [C], 0)
-    assert isinstance(core.fetch(digest(999), 9, [C], 0)[0], Failed)
-    assert isinstance(core.fetch(digest(999), BLOB_BYTES_MAX + 1, [C], 0)[0], Failed)
+    assert isinstance(core.fetch(digest(999), 9, [C], 0)[0], BlobFetchFailed)
+    assert isinstance(core.fetch(digest(999), BLOB_BYTES_MAX + 1, [C], 0)[0], BlobFetchFailed)
     for index in range(blobs.OFFERS_MAX):
         assert len(core.offer(D, digest(index), 9, 0)) == 1
     assert core.offer(D, digest(999), 9, 0) == [OfferEnded(D, digest(999), held=False)]
@@ -297,7 +297,7 @@ def test_everything_a_peer_can_start_is_bounded() -> None:
 
 def test_an_offer_is_repeated_and_then_given_up() -> None:
     core = BlobTransfers()
-    offer = Send(B, BlobOffer(digest=DIGEST, size=9))
+    offer = SendBlobMessage(B, BlobOffer(digest=DIGEST, size=9))
     assert core.offer(B, DIGEST, 9, 0) == [offer]
     assert core.offer(B, DIGEST, 9, 0) == []
     for _ in range(blobs.OFFER_ATTEMPTS_MAX - 1):
@@ -310,9 +310,11 @@ def test_an_offer_of_another_size_does_not_disturb_the_fetch() -> None:
     core = BlobTransfers()
     core.fetch(DIGEST, 9, [C], 0)
     core.handle(A, BlobOffer(digest=DIGEST, size=8), 0)
-    assert core.looked_up(A, DIGEST, Answer.WANTED, 0) == []
+    assert core.looked_up(A, DIGEST, BlobOfferAnswer.WANTED, 0) == []
     core.handle(A, BlobOffer(digest=DIGEST, size=9), 0)
-    assert core.looked_up(A, DIGEST, Answer.REFUSED, 0) == [Send(A, BlobMissing(digest=DIGEST))]
+    assert core.looked_up(A, DIGEST, BlobOfferAnswer.REFUSED, 0) == [
+        SendBlobMessage(A, BlobMissing(digest=DIGEST))
+    ]
     assert core.cancel(DIGEST) == []
     assert core.next_ms is None
 

@@ -2,7 +2,7 @@
 
 import trio
 
-from node.network.links.backlog import LONG_BYTES, Backlog
+from node.network.links.backlog import LONG_BYTES, FrameBacklog
 from tests.network.links.linking import address_of, exchange, make, running
 from tests.waiting import until
 
@@ -22,7 +22,7 @@ class Line:
 
 async def test_a_slow_line_rests_three_times_as_long_as_it_was_full(mock_clock):
     line = Line()
-    backlog = Backlog(line)
+    backlog = FrameBacklog(line)
     backlog.note(LONG_BYTES - 1)
     assert backlog.is_gone()
     backlog.note(LONG_BYTES)
@@ -38,7 +38,7 @@ async def test_a_slow_line_rests_three_times_as_long_as_it_was_full(mock_clock):
 
 async def test_a_line_that_is_always_busy_still_repeats(mock_clock):
     line = Line()
-    backlog, found = Backlog(line), []
+    backlog, found = FrameBacklog(line), []
     for _ in range(4):
         backlog.note(LONG_BYTES)
         found.append(backlog.is_gone())

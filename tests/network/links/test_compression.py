@@ -9,7 +9,7 @@ import zstandard
 from econode.formats.compression import compress_if_smaller, expand
 from identity.errors import InvalidSchema
 from node.network.links import side_streams
-from node.network.links.speed import VALID_SECONDS, Speed
+from node.network.links.speed import VALID_SECONDS, LinkSpeed
 from tests.network.links.linking import address_of, exchange, make, running
 
 TEXT = b"station,celsius\n" * 4_000
@@ -62,7 +62,7 @@ def test_expansion_is_bounded():
 
 
 async def test_a_speed_ignores_the_slow_start_and_an_outlier_and_expires(autojump_clock):
-    speed = Speed()
+    speed = LinkSpeed()
     for rate in (1, 10, 50, 100, 100, 100, 100, 9_000):
         speed.note(rate, 3, 1)
     assert (speed.estimate_wire_rate(), speed.estimate_data_rate()) == (100, 300)

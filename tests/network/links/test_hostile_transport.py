@@ -18,7 +18,7 @@ from libp2p.utils.varint import encode_varint_prefixed
 
 from node.network.links import framing, libp2p_shims, yamux
 from node.network.links.bans import KEPT_OUT_SECONDS, SCORE_MAX, VIOLATION, Bans
-from node.network.links.host import Host
+from node.network.links.host import Libp2pHost
 from node.network.links.peer_ids import make_peer_id, read_public_key
 from node.network.links.swarm import (
     CONNECTIONS_PER_PEER_MAX,
@@ -55,7 +55,7 @@ async def attacked(**options):
 @contextlib.asynccontextmanager
 async def attacker(victim: Transport, seed: bytes = bytes([66]) * 32):
     """A libp2p host of its own, connected to the victim: (host, connection)."""
-    enemy = Host(seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
+    enemy = Libp2pHost(seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
     async with trio.open_nursery() as nursery:
         await nursery.start(enemy.run)
         try:
@@ -122,7 +122,7 @@ async def test_gossip_control_makes_a_node_remember_and_dial_nothing():
         assert "later" not in gossip.pubsub.peer_topics
 
 
-async def break_rules(victim: Transport, enemy: Host, connection: object) -> None:
+async def break_rules(victim: Transport, enemy: Libp2pHost, connection: object) -> None:
     """Until the victim has had enough."""
     for _ in range(SCORE_MAX // VIOLATION):
         stream = await enemy.open_stream(connection, MESHSUB)
@@ -408,7 +408,7 @@ async def test_many_connections_of_one_peer_and_many_strangers(monkeypatch):
 
 async def test_reconnecting_never_uses_up_the_places():
     async with attacked() as victim:
-        enemy = Host(bytes([66]) * 32, is_reserved=lambda _: True, on_inbound=lambda _: None)
+        enemy = Libp2pHost(bytes([66]) * 32, is_reserved=lambda _: True, on_inbound=lambda _: None)
         async with trio.open_nursery() as nursery:
             await nursery.start(enemy.run)
             for _ in range(40):

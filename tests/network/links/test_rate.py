@@ -5,7 +5,7 @@ import itertools
 import pytest
 import trio
 
-from node.network.links.rate import RateLimit, Sharing, Turnstile
+from node.network.links.rate import RateLimit, SharedTimeBudget, Turnstile
 
 
 def test_after_a_burst_so_many_a_second_pass():
@@ -56,7 +56,7 @@ async def test_who_waits_longest_passes_first_and_at_the_pace(autojump_clock):
 
 
 async def test_turnstiles_that_share_let_no_more_pass_than_one(autojump_clock):
-    sharing = Sharing()
+    sharing = SharedTimeBudget()
     first, second, _unused = (Turnstile(100.0, 0.0, sharing) for _ in range(3))
     passed = {first: 0, second: 0}
 

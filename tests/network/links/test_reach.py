@@ -22,7 +22,7 @@ class Peers:
     def __init__(self):
         self.connections = {}
         self.dial_backs = 0
-        self.reach = reach.Reach(self, dict, tuple, self.connections.keys)
+        self.reach = reach.Reachability(self, dict, tuple, self.connections.keys)
         self.reach._request_dial_back = self.dial_back
         self.reach._reserve = self.reserve
 

@@ -12,7 +12,7 @@ from multiaddr import Multiaddr
 from identity.keys import PrivateKey
 from node.network.links.circuit import receive_message, send_message
 from node.network.links.peer_ids import make_peer_id, read_public_key
-from node.network.links.relay import Pace, Relay, RelayLimits
+from node.network.links.relay import RateLimiter, Relay, RelayLimits
 
 PEERS = [PrivateKey(bytes([n]) * 32).public for n in range(6)]
 A, B, C, D, GUEST, STRANGER = PEERS
@@ -214,7 +214,7 @@ async def test_a_target_that_does_not_answer_costs_seconds(autojump_clock, peers
 
 
 async def test_bytes_beyond_the_pace_wait(autojump_clock):
-    pace, began = Pace(1000), trio.current_time()
+    pace, began = RateLimiter(1000), trio.current_time()
     for _ in range(5):
         await pace.wait(500)
     assert math.isclose(trio.current_time() - began, 1.5)

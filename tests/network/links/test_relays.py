@@ -20,7 +20,7 @@ from node.network.links.circuit import (
     send_message,
     write_circuit,
 )
-from node.network.links.link import AWAY_SECONDS, Link
+from node.network.links.link import AWAY_SECONDS, PeerLink
 from node.network.links.relay import PLACE_SECONDS, RelayLimits
 from node.network.links.relayed import compute_renewal_delay, wrap
 from node.network.links.swarm import DialError
@@ -241,7 +241,7 @@ async def test_a_peer_that_moves_all_the_time_is_not_dialled_more_often(autojump
         dials.append(address)
         raise DialError("nobody there")
 
-    kept, host = Link(bytes(32)), SimpleNamespace(get_connection=lambda _: None, dial=dial)
+    kept, host = PeerLink(bytes(32)), SimpleNamespace(get_connection=lambda _: None, dial=dial)
     kept.addresses, kept.is_running = (NOWHERE,), True
     nursery.start_soon(kept.keep, host, "", lambda _: True)
     await trio.sleep(AWAY_SECONDS + 60)

@@ -14,7 +14,7 @@ from node.ledger.recovery.waiting import WAIT_MS_MIN
 from node.network.links import yamux
 from node.network.links.activity import IDLE_AFTER_SECONDS
 from node.network.links.link import RETRY_SECONDS_MAX
-from node.network.links.rate import Pace
+from node.network.links.rate import RateLimiter
 
 
 class Line:
@@ -49,7 +49,7 @@ async def pair(request, nursery, monkeypatch):
     ours, theirs = (yamux.BoundedYamux(line, ID(b"peer")) for line in lines)
     for muxer in (ours, theirs):
         if request.param == "accounts":
-            muxer.find_pace = lambda: Pace(1)
+            muxer.find_pace = lambda: RateLimiter(1)
         nursery.start_soon(muxer.start)
     stream = await ours.open_stream()
     while trio.current_time() < IDLE_AFTER_SECONDS + 5.5:

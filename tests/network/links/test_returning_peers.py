@@ -7,7 +7,7 @@ import trio
 
 from node.network.links.faults import Faults
 from node.network.links.host import STREAM_OPEN_SECONDS_MAX
-from node.network.links.link import AWAY_SECONDS, Link
+from node.network.links.link import AWAY_SECONDS, PeerLink
 from node.network.links.side_streams import SideStreams
 from node.network.links.swarm import DialError
 
@@ -17,7 +17,7 @@ PEER = bytes(32)
 @pytest.mark.parametrize("is_awaited", [True, False])
 async def test_only_an_awaited_peer_is_still_dialled_often(autojump_clock, nursery, is_awaited):
     host = Mock(get_connection=lambda _: None, dial=AsyncMock(side_effect=DialError))
-    link = Link(PEER, is_awaited=lambda: is_awaited)
+    link = PeerLink(PEER, is_awaited=lambda: is_awaited)
     link.addresses = ("/ip4/127.0.0.1/tcp/1",)
     nursery.start_soon(link.keep, host, "", lambda _: True)
     await trio.sleep(AWAY_SECONDS + 60)

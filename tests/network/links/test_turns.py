@@ -12,7 +12,7 @@ from node.network.links.turns import (
     FIRST_BYTES_MAX,
     FIRST_MAX,
     OTHERS_SHARE,
-    Turns,
+    PeerTurns,
     fits,
 )
 
@@ -21,10 +21,10 @@ MEMBERS = (b"member 1", b"member 2")
 
 @pytest.fixture
 def turns(clock):
-    return Turns(MEMBERS.__contains__, 64, int(64_000 / OTHERS_SHARE), clock)
+    return PeerTurns(MEMBERS.__contains__, 64, int(64_000 / OTHERS_SHARE), clock)
 
 
-def take_all(turns: Turns) -> list:
+def take_all(turns: PeerTurns) -> list:
     taken = []
     while True:
         try:
@@ -120,7 +120,7 @@ def test_a_crowd_of_greedy_peers_leaves_room_for_one_more(turns):
 
 def test_who_becomes_a_member_keeps_its_order(clock):
     members = set()
-    turns = Turns(members.__contains__, 64, 64_000, clock)
+    turns = PeerTurns(members.__contains__, 64, 64_000, clock)
     turns.put(b"new", 1)
     members.add(b"new")
     turns.put(b"new", 2)
@@ -128,7 +128,7 @@ def test_who_becomes_a_member_keeps_its_order(clock):
 
 
 async def test_who_waits_for_room_gets_it(autojump_clock):
-    turns = Turns(lambda _: True, 4, 1_000)
+    turns = PeerTurns(lambda _: True, 4, 1_000)
     got = []
     async with trio.open_nursery() as nursery:
         for number in range(20):
@@ -140,7 +140,7 @@ async def test_who_waits_for_room_gets_it(autojump_clock):
 
 
 async def test_others_wait_until_their_share_allows_it(autojump_clock):
-    turns = Turns(lambda _: False, 4, 1_000)
+    turns = PeerTurns(lambda _: False, 4, 1_000)
     turns.put(b"costly", 1)
     assert await turns.receive() == 1
     turns.charge(b"costly", 1.0)

@@ -9,7 +9,7 @@ from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.machine.clock import read_clock_ms
 from node.network.links import address_book
-from node.network.links.address_book import AddressBook, Standing
+from node.network.links.address_book import AddressBook, RecordWorth
 from node.network.links.swarm import DialError
 from node.network.peers import dialler
 from protocols.network.addresses import AddressRecord, sign_record
@@ -28,7 +28,7 @@ def list_confirmed(book, after=0):
 
 
 def test_only_the_signer_changes_its_record_and_only_forwards():
-    book, key = AddressBook(NETWORK, lambda _: Standing.ACCOUNT), KEYS[0]
+    book, key = AddressBook(NETWORK, lambda _: RecordWorth.ACCOUNT), KEYS[0]
     book.add_record(sign(key, HERE, time_ms=2))
     book.add_record(sign(key, THERE, time_ms=1))
     forged = sign(key, HERE, time_ms=3).replace(HERE.encode(), THERE.encode())
@@ -41,18 +41,18 @@ def test_only_the_signer_changes_its_record_and_only_forwards():
 
 
 def test_addresses_that_nobody_can_dial_are_left_out():
-    book = AddressBook(NETWORK, lambda _: Standing.ACCOUNT)
+    book = AddressBook(NETWORK, lambda _: RecordWorth.ACCOUNT)
     bad = ("", "a:1", "/ip4/0.0.0.0/tcp/1", "/ip4/192.0.2.1/tcp/0", "/unix/x", "/p2p-circuit")
     assert book.get(book.add_record(sign(KEYS[0], *bad, HERE))).addresses == (HERE,)
 
 
 def test_a_record_is_passed_on_once_its_signer_is_an_account():
     standing = {}
-    book = AddressBook(NETWORK, lambda peer: standing.get(peer, Standing.UNKNOWN))
+    book = AddressBook(NETWORK, lambda peer: standing.get(peer, RecordWorth.UNKNOWN))
     peer = book.add_record(sign(KEYS[0], HERE))
     book.confirm_accounts()
     assert list_confirmed(book) == []
-    standing[peer] = Standing.ACCOUNT
+    standing[peer] = RecordWorth.ACCOUNT
     book.confirm_accounts()
     assert list_confirmed(book) == [peer]
 
@@ -60,7 +60,7 @@ def test_a_record_is_passed_on_once_its_signer_is_an_account():
 def test_a_full_book_gives_up_stale_records_and_those_of_less_worth(monkeypatch):
     monkeypatch.setattr(address_book, "RECORDS_MAX", 2)
     stale, one, other, late, member = KEYS
-    book = AddressBook(NETWORK, lambda x: Standing(1 + (x == member.public)))
+    book = AddressBook(NETWORK, lambda x: RecordWorth(1 + (x == member.public)))
     book.add_record(sign(stale, HERE, time_ms=1))
     for key in (one, other, late):
         book.add_record(sign(key, HERE))

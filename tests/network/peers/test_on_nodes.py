@@ -13,11 +13,11 @@ from node.membership.invitations.claim import claim
 from node.membership.invitations.genesis import fetch_genesis, list_contacts
 from node.membership.invitations.schemas import InvitationOrder
 from node.membership.invitations.service import InvitationService
-from node.membership.seats.application import Application
-from node.membership.seats.gate import Gate
+from node.membership.seats.application import SeatApplication
+from node.membership.seats.gate import SeatGate
 from node.monitoring.alarms import list_warnings
 from node.network.links.circuit import is_circuit, write_circuit
-from node.network.links.reach import Reach
+from node.network.links.reach import Reachability
 from node.network.peers import files
 from protocols.membership.invitation import read_line
 from protocols.pbft.catch_up import CatchUp
@@ -153,8 +153,8 @@ async def test_newcomers_join_members_behind_routers_without_the_founder(tmp_pat
         ann, relay = group.founder, await group.add("relay")
         members = [await group.add(name, is_hidden=True) for name in ("bob", "cy", "di")]
         for each in members:
-            ann.node.services[Gate].decide(each.key.public, True)
-            await each.node.services[Application].join(each.place, None)
+            ann.node.services[SeatGate].decide(each.key.public, True)
+            await each.node.services[SeatApplication].join(each.place, None)
             await group.level()
         bob = members[0]
         while bob.position < 10 * SNAPSHOT_CHECKPOINTS:
@@ -189,7 +189,7 @@ async def test_newcomers_join_members_behind_routers_without_the_founder(tmp_pat
 async def test_a_node_without_any_connection_tries_peers_that_were_never_dialled_back(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(Reach, "is_dialable", None)
+    monkeypatch.setattr(Reachability, "is_dialable", None)
     async with open_group(tmp_path) as group:
         bob, cy = await group.add("bob"), await group.add("cy")
         await until(lambda: cy.node.addresses.get(bob.key.public), "Bob's address")

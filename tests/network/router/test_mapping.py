@@ -3,12 +3,12 @@
 import pytest
 
 from node.network.router import way
-from node.network.router.errors import Refused, RouterError
+from node.network.router.errors import RouterError, RouterRefused
 from node.network.router.mapping import PortMapping
-from node.network.router.upnp import Entry
+from node.network.router.upnp import UpnpEntry
 from node.network.router.way import GatewayRoute
 
-HERE, OTHER = "192.168.1.2", Entry("192.168.1.3", 4710, "a game")
+HERE, OTHER = "192.168.1.2", UpnpEntry("192.168.1.3", 4710, "a game")
 LABEL = "Econode 12345678"
 
 
@@ -25,13 +25,13 @@ class TableRouter:
 
     async def look_up(self, port):
         if port not in self.table:
-            raise Refused(self.route.gateway, 714)
+            raise RouterRefused(self.route.gateway, 714)
         return self.table[port]
 
     async def add(self, port, label, seconds):
         if code := self.refuse(port, seconds):
-            raise Refused(self.route.gateway, code)
-        self.table[port], self.seconds = Entry(HERE, 4710, label), seconds
+            raise RouterRefused(self.route.gateway, code)
+        self.table[port], self.seconds = UpnpEntry(HERE, 4710, label), seconds
 
     async def delete(self, port):
         del self.table[port]
@@ -63,9 +63,9 @@ async def test_a_new_start_reuses_its_spare_port_though_the_first_is_free_again(
 
 async def test_a_mapping_to_an_earlier_local_address_is_replaced():
     router = TableRouter()
-    router.table[4710] = Entry("192.168.1.77", 4710, LABEL)
+    router.table[4710] = UpnpEntry("192.168.1.77", 4710, LABEL)
     await make_mapping().renew(router)
-    assert router.table == {4710: Entry(HERE, 4710, LABEL)}
+    assert router.table == {4710: UpnpEntry(HERE, 4710, LABEL)}
 
 
 async def test_a_router_with_only_permanent_leases_gets_one_which_a_stop_removes():

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from node.network.router import upnp
-from node.network.router.errors import BadAnswer, NoAnswer
+from node.network.router.errors import BadAnswer, RouterSilent
 from node.network.router.way import GatewayRoute
 
 WAY = GatewayRoute("127.0.0.1", "127.0.0.1", 4710)
@@ -69,7 +69,7 @@ async def test_a_bad_description_is_refused(nursery, answer, told):
 async def test_a_gateway_that_never_answers_is_given_up(nursery, monkeypatch):
     monkeypatch.setattr(upnp, "REQUEST_SECONDS_MAX", 0.1)
     url, _ = await serve(nursery, None)
-    with pytest.raises(NoAnswer):
+    with pytest.raises(RouterSilent):
         await upnp.connect(WAY, url)
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.machine.priority import NORMAL
 from node.sandbox.containers.bubblewrap_path import find_bubblewrap
 from node.sandbox.containers.container import open_container
@@ -39,7 +39,7 @@ def python(source):
 
 def make_spec(top, argv, mounts=(), **changes):
     (top / "folder").mkdir(parents=True, exist_ok=True)
-    usual = {"variables": {}, "path": PATH, "cores": 1, "limits": Limits(), "priority": NORMAL}
+    usual = {"variables": {}, "path": PATH, "cores": 1, "limits": CallLimits(), "priority": NORMAL}
     usual |= {"memory_bytes": 512 * MIB, "disk_bytes": 64 * MIB}
     usual |= {"folder": top / "folder", "scratch": top / "scratch"}
     usual |= {"image": IMAGE, "system": SYSTEM and make_buyer_system(SYSTEM)}

@@ -6,7 +6,7 @@ from functools import cache
 import pytest
 import trio
 
-from econode.exec.formats.manifest import Entry, Kind, make_key
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, make_key
 from econode.exec.formats.system_messages import BLOCK_BYTES
 from node.sandbox.containers.fuse import FuseServer
 from node.sandbox.containers.fuse_trial import find_fuse_obstacle
@@ -28,15 +28,17 @@ def list_tree(top):
     for location in top.rglob("*"):
         path = bytes(location.relative_to(top))
         if location.is_symlink():
-            entries.append(Entry(path, Kind.LINK, os.readlink(bytes(location))))
+            entries.append(ManifestEntry(path, EntryKind.LINK, os.readlink(bytes(location))))
         elif location.is_dir():
-            entries.append(Entry(path, Kind.FOLDER))
+            entries.append(ManifestEntry(path, EntryKind.FOLDER))
         else:
             data = location.read_bytes()
             blocks = (data[x : x + BLOCK_BYTES] for x in range(0, len(data), BLOCK_BYTES))
             recipe = b"".join(map(make_key, blocks))
             _SOURCES[recipe] = str(location)
-            entries.append(Entry(path, Kind.FILE, recipe, location.stat().st_mode & 0o777, 10**9))
+            entries.append(
+                ManifestEntry(path, EntryKind.FILE, recipe, location.stat().st_mode & 0o777, 10**9)
+            )
     return ListedTree(sorted(entries, key=lambda entry: entry.path))
 
 

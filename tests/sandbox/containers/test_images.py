@@ -8,8 +8,8 @@ import pytest
 
 from econode.agents.calling import RunFailed
 from econode.exec.formats.container_paths import HOME
-from econode.exec.formats.messages import Account
-from node.agents.work.limits import Limits
+from econode.exec.formats.messages import ImageUser
+from node.agents.work.limits import CallLimits
 from node.sandbox.containers import image_homes, image_mounts
 from node.sandbox.containers.spec import Mount
 from tests.sandbox.containers.running import PATH, make_spec, python, run, shell
@@ -63,7 +63,7 @@ async def test_no_code_of_the_image_runs_before_the_limits_are_set(tmp_path, tre
         (tree / name).unlink()
     (tree / "etc/ld.so.preload").write_text("/evil.so")
     source = "import resource; print(resource.getrlimit(resource.RLIMIT_NPROC)[1] < 100)"
-    more = {"limits": Limits(processes_max=8), "takes_shells": True, "variables": {"a.b": "c"}}
+    more = {"limits": CallLimits(processes_max=8), "takes_shells": True, "variables": {"a.b": "c"}}
     assert await run(tmp_path, python(source), image=tree, **more) == "True"
 
 
@@ -84,7 +84,7 @@ async def test_the_home_has_the_images_files_and_takes_new_ones(
     (home := tmp_path / "home").mkdir()
     if not has_overlay:
         monkeypatch.setattr(image_homes, "_can_overlay", lambda *_: False)
-    account = Account("ann", 1_234, 100, "/home/ann", b"ann:x:1234:100::/home/ann:/bin/sh\n", b"")
+    account = ImageUser("ann", 1_234, 100, "/home/ann", b"ann:x:1234:100::/home/ann:/bin/sh\n", b"")
     spec = make_spec(tmp_path, [], image=tree, account=account, caches=[Mount(home, HOME)])
     spec, warning = image_homes.move_home(spec, spec.image_tree)
     fields = {x: getattr(spec, x) for x in ("image", "account", "caches", "home", "filled")}

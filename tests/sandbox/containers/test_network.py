@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.sandbox.containers.proxy import HEAD_BYTES_MAX, Refused, parse_request
+from node.sandbox.containers.proxy import HEAD_BYTES_MAX, ProxyRefused, parse_request
 from tests.sandbox.containers.running import python, run, run_tests
 
 
@@ -38,7 +38,7 @@ async def test_only_a_granted_container_has_a_proxy(tmp_path, size, status):
     st.binary(),
 )
 def test_any_head_is_parsed_or_refused(start, target, headers):
-    with suppress(Refused):
+    with suppress(ProxyRefused):
         request = parse_request(start + target + b" HTTP/1.1\r\n" + headers)
         assert request.host.isascii()
         assert 0 < request.port < 65_536

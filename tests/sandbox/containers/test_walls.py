@@ -13,7 +13,7 @@ import trio
 
 from econode.agents.calling import RunFailed
 from econode.exec.formats.container_paths import find_mount_obstacle
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.machine import priority
 from node.machine.descendants import list_descendants
 from node.sandbox import folders
@@ -209,14 +209,14 @@ async def test_cleaning_up_follows_no_link(tmp_path):
 @pytest.mark.parametrize("name", EXCESSES)
 async def test_a_command_cannot_outgrow_its_limits(tmp_path, name):
     source, limit = EXCESSES[name]
-    changes = limit if limit in (MEMORY, DISK) else {"limits": Limits(**limit)}
+    changes = limit if limit in (MEMORY, DISK) else {"limits": CallLimits(**limit)}
     with pytest.raises(RunFailed, match=f"limit {min(limit)} = "):
         await run(tmp_path, python(f"{source}\nsignal.pause()"), **changes)
 
 
 async def test_the_kernel_bounds_processes_between_polls(tmp_path):
     source = "sleep infinity & " * 60 + "echo all"
-    async with start(tmp_path, shell(source), limits=Limits(processes_max=8)) as (_, output):
+    async with start(tmp_path, shell(source), limits=CallLimits(processes_max=8)) as (_, output):
         text = b""
         while b"\n" not in text:
             text += await anext(output)
@@ -234,7 +234,9 @@ async def test_fallocate_works_only_within_the_limits(tmp_path, path, limit):
             failed = libc.fallocate(file.fileno(), mode, ctypes.c_long(0), ctypes.c_long(size))
             print(failed and ctypes.get_errno())
     """
-    output = await run(tmp_path, python(source), limits=Limits(file_bytes_max=64 * MIB), **limit)
+    output = await run(
+        tmp_path, python(source), limits=CallLimits(file_bytes_max=64 * MIB), **limit
+    )
     assert list(map(int, output.split())) == [0] * 2 + [errno.EOPNOTSUPP] * 3
 
 

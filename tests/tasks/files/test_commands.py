@@ -4,10 +4,10 @@ import pytest
 import trio
 
 from econode.formats.file_list import NamedFile, encode_with_files
-from node.agents.work.executor import Completed, Executor, Limits, Reason
+from node.agents.work.executor import CallLimits, CapabilityExecutor, Completed, FailureReason
 from node.agents.work.health import FAILURES_MAX
 from node.home.capability import make_spec
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.home.file_command import InvalidParameter, parse_command
 
 WORDS = ("x", "-q", "{crf}", "t={title}", "if={input}", "{output}.{format}")
@@ -39,14 +39,16 @@ def test_undeclared_values_are_refused(given):
 
 
 async def test_a_missing_file_leaves_a_configured_command_on_offer(tmp_path):
-    spec = make_spec(Capability(name="copy", kind="command", target=("cp", "{input}", "{output}")))
-    executor = Executor([spec], Limits(), 1, tmp_path / "scratch")
+    spec = make_spec(
+        CapabilityConfig(name="copy", kind="command", target=("cp", "{input}", "{output}"))
+    )
+    executor = CapabilityExecutor([spec], CallLimits(), 1, tmp_path / "scratch")
     missing = encode_with_files([NamedFile(bytes(32), 1, "lost.bin")], b"")
     async with trio.open_nursery() as nursery:
         await nursery.start(executor.run)
         assert await executor.execute(spec.id, b"content") == Completed(b"content")
         for _ in range(FAILURES_MAX + 1):
             failed = await executor.execute(spec.id, missing)
-            assert (failed.reason, failed.rejection) == (Reason.FILE, None)
+            assert (failed.reason, failed.rejection) == (FailureReason.FILE, None)
         assert executor.health.can_run(spec.id)
         nursery.cancel_scope.cancel()

@@ -29,10 +29,10 @@ def simulate(kinds, seed=0, have=(), chunk_ms=None):
     for tick in range(fetching.ASK_MS_MIN, 10**6, fetching.ASK_MS_MIN):
         while True:
             for action in actions:
-                if isinstance(action, fetching.Write):
+                if isinstance(action, fetching.WriteFileChunk):
                     assert action.chunk.data == CHUNKS[action.chunk.index]
                     written.append(action.chunk.index)
-                elif not isinstance(action, fetching.Send):
+                elif not isinstance(action, fetching.SendFileMessage):
                     outcomes.append(action)
                 elif reply := _answer(kinds[action.peer], action.message, sent[action.peer], now):
                     peer, is_chunk = action.peer, isinstance(reply, FileChunk)
@@ -108,7 +108,7 @@ def test_a_holder_that_is_added_late_has_time_to_answer():
     core.add_holders(FILE, [b"buyer"], late_ms, is_patient=True)
     core.on_timer(late_ms + 100)
     assert len(core) == 1
-    assert isinstance(core.on_timer(late_ms + fetching.SEARCH_MS_MAX)[0], fetching.Failed)
+    assert isinstance(core.on_timer(late_ms + fetching.SEARCH_MS_MAX)[0], fetching.FileFetchFailed)
 
 
 def test_a_new_member_changes_the_order_of_no_others():
@@ -130,14 +130,14 @@ def take_turns(sends, has=lambda number, last: True):
     def do(actions, now):
         for action in actions:
             match action:
-                case fetching.Failed(file):
+                case fetching.FileFetchFailed(file):
                     failed[held[file][0]] = now
-                case fetching.Send(_, message) if not has(held[message.file][0], last):
+                case fetching.SendFileMessage(_, message) if not has(held[message.file][0], last):
                     do(core.on_have(b"a", FileHave(message.file, 0, True), now), now)
-                case fetching.Send(_, FileAsk(file)):
+                case fetching.SendFileMessage(_, FileAsk(file)):
                     have = FileHave(file, file.size // CHUNK_BYTES, False)
                     do(core.on_have(b"a", have, now), now)
-                case fetching.Send(_, want) if sends(held[want.file][0], now):
+                case fetching.SendFileMessage(_, want) if sends(held[want.file][0], now):
                     wanted.append(want)
 
     for file in held:

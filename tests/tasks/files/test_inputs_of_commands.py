@@ -10,9 +10,9 @@ import trio
 
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import encode_with_files
-from node.agents.work.executor import Executor, Limits, Reason
+from node.agents.work.executor import CallLimits, CapabilityExecutor, FailureReason
 from node.home.capability import make_spec
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.sandbox.folders import Reserve
 from tests.functions.native.seller import Seller
 
@@ -25,8 +25,8 @@ async def sell(folder, line, on_fetch=lambda: None):
         return seller.find(named)
 
     target = ("sh", "-c", line, "{input}", "{output}")
-    spec = make_spec(Capability(name="sold", kind="command", target=target))
-    seller = Seller(folder, Executor([spec], Limits(), 1, folder / "scratch"))
+    spec = make_spec(CapabilityConfig(name="sold", kind="command", target=target))
+    seller = Seller(folder, CapabilityExecutor([spec], CallLimits(), 1, folder / "scratch"))
     data = encode_with_files([file := seller.put(DATA, "data.csv")], b"")
     async with trio.open_nursery() as nursery:
         await nursery.start(seller.executor.run)
@@ -50,14 +50,14 @@ async def test_a_command_may_change_its_input(tmp_path, line):
 
 async def test_a_full_disk_is_no_fault_of_the_command(tmp_path, monkeypatch):
     monkeypatch.setattr(Reserve, "_read_free", lambda _: (len(DATA), 1_000_000))
-    assert await sell(tmp_path, "cp $0 $1") == Reason.FILE
+    assert await sell(tmp_path, "cp $0 $1") == FailureReason.FILE
 
 
 async def test_the_wait_for_a_file_is_not_the_commands_time(tmp_path, mock_clock):
     def wait():
-        mock_clock.jump(2 * Limits().wall_s)
+        mock_clock.jump(2 * CallLimits().wall_s)
 
     mock_clock.rate = 1
     assert await sell(tmp_path, "cp $0 $1", wait) == DATA
-    mock_clock.rate = Limits().wall_s
-    assert await sell(tmp_path, "sleep 50", wait) == Reason.TIMEOUT
+    mock_clock.rate = CallLimits().wall_s
+    assert await sell(tmp_path, "sleep 50", wait) == FailureReason.TIMEOUT

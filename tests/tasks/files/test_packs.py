@@ -6,7 +6,7 @@ from pathlib import Path
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import FILES_MAX, NamedFile, encode_with_files
 from econode.tasks.feeder import Feeder
-from econode.tasks.scheduler import Capacity
+from econode.tasks.scheduler import TaskAllowance
 from tests.client.responses import OPENED
 
 
@@ -23,7 +23,7 @@ async def test_a_pack_names_at_most_the_files_of_one_task(monkeypatch):
     inputs = [encode_with_files([files[0], own], b"") for own in files[1:]]
     feeder, packs = Feeder(Node(), "x", inputs, bytes, {}, sealed=False, key=None), []
     while feeder.has_more:
-        packs += [parcel.inputs for parcel in await feeder.advance(Capacity(8, 1_000))]
+        packs += [parcel.inputs for parcel in await feeder.advance(TaskAllowance(8, 1_000))]
     named = [{file for item in pack for file in find_files(item.data)} for pack in packs]
     assert max(map(len, named)) <= FILES_MAX
     assert sorted(item.number for pack in packs for item in pack) == list(range(150))
@@ -50,5 +50,5 @@ async def test_the_task_of_a_large_file_opens_before_the_next_file_is_copied(mon
     steps, paths = [], map(Path, ["large", "large", "small", "small"])
     feeder = Feeder(Node(), "x", paths, bytes, {}, sealed=False, key=None)
     while feeder.has_more:
-        await feeder.advance(Capacity(8))
+        await feeder.advance(TaskAllowance(8))
     assert steps == ["large", 1, "large", 1, "small", "small", 2]

@@ -9,7 +9,7 @@ from node.client.unanswered import make_note
 from node.commands import progress
 from node.machine.large_reads import allow_large_reads
 from node.tasks.commands import files, wait
-from node.tasks.commands.batch import Batch
+from node.tasks.commands.batch import InputBatch
 from tests.waiting import wait_until
 
 MB = 1_000_000
@@ -29,7 +29,7 @@ def test_a_meter_gives_the_rate_of_each_step():
 def test_a_transfer_is_shown_beside_the_tasks(monkeypatch, capsys):
     monkeypatch.setattr(wait, "LINE_S", 0)
     monkeypatch.setattr(progress, "_SAMPLE_INTERVAL_S", 0)
-    with wait.Progress("running", 1), progress.show_transfer() as tell:
+    with wait.WaitProgress("running", 1), progress.show_transfer() as tell:
         tell("saving", 0, 50 * MB)
         tell("saving", 20 * MB, 50 * MB)
     assert "progress: 0 of 1; running; saving 20 of 50 MB" in capsys.readouterr().err
@@ -47,7 +47,7 @@ def test_bytes_that_were_sent_before_the_job_are_not_shown(monkeypatch):
 def test_a_new_batch_reads_no_file_before_its_turn(tmp_path):
     for name in ("first", "note"):
         (tmp_path / name).touch()
-    batch = Batch([tmp_path / "first", tmp_path / "unreadable"], make_note())
+    batch = InputBatch([tmp_path / "first", tmp_path / "unreadable"], make_note())
     assert batch.find_submitted(None, {}) == set()
     assert batch.compute_mark(0)
 

@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from crdt.facts.tasks import FileRef
 from identity import schema
 from identity.keys import PrivateKey
-from node.network.replication.file_store import Draft, read_chunk
+from node.network.replication.file_store import FileDraft, read_chunk
 from node.network.replication.recipients import RecipientBook
 from node.network.replication.seals import Seals
 from node.problem import Problem
@@ -124,7 +124,7 @@ async def test_a_full_disk_ends_an_upload_with_its_error(parts, monkeypatch):
     def refuse(*_):
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(Draft, "write", refuse)
+    monkeypatch.setattr(FileDraft, "write", refuse)
     with pytest.raises(OSError, match="No space"):
         await parts.files.put(upload(b"abc"), 3, False)
     assert not parts.files.store.entries

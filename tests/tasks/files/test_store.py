@@ -11,7 +11,7 @@ from crdt.facts.tasks import FileRef
 from identity import file_sealing
 from identity.errors import InvalidSeal
 from node.network.replication import file_store
-from node.network.replication.file_store import Draft, FileStore, NoRoom
+from node.network.replication.file_store import FileDraft, FileStore, FileStoreFull
 from node.services.files import _copy, read_sealed
 from protocols.state_tree import StateTree, hash_chunks
 from protocols.tasks.files.tree import CHUNK_BYTES
@@ -27,7 +27,7 @@ def make_store(folder, needed=None, clock=(0,)):
 
 def put(store, data):
     with store.draft(len(data), b"me") as name:
-        (draft := Draft(store.locate(name))).write([data])
+        (draft := FileDraft(store.locate(name))).write([data])
         store.adopt(name, file := draft.finish())
     return file
 
@@ -37,14 +37,14 @@ def test_strangers_have_a_share_and_evict_no_needed_or_own_file(tmp_path):
     store = make_store(tmp_path / "files", needed, clock)
     own = put(store, bytes(4 * MB))
     first, second, third = (FileRef(bytes([n]) * 32, 2 * MB) for n in range(3))
-    with pytest.raises(NoRoom):
+    with pytest.raises(FileStoreFull):
         store.reserve(FileRef(bytes(32), 3 * MB), b"a")
     store.reserve(first, b"a")
     store.reserve(second, b"b")
     needed |= {first: b"a", second: b"b"}
     clock[0] = 3_600
     for sponsor in (b"c", b"member"):
-        with pytest.raises(NoRoom):
+        with pytest.raises(FileStoreFull):
             store.reserve(third, sponsor)
     del needed[second]
     store.reserve(third, b"c")
@@ -79,7 +79,7 @@ def test_equal_content_seals_to_equal_bytes_that_only_its_key_opens(tmp_path, si
     head, key = file_sealing.make_head(b"secret", hashlib.sha256(data).digest())
     first, second = (
         _copy(
-            Draft(tmp_path / x),
+            FileDraft(tmp_path / x),
             io.BytesIO(data),
             size,
             lambda d: file_sealing.make_head(b"secret", d),
@@ -98,7 +98,7 @@ def test_equal_content_seals_to_equal_bytes_that_only_its_key_opens(tmp_path, si
 @pytest.mark.parametrize("step", [9_999, CHUNK_BYTES, MB])
 def test_the_root_does_not_depend_on_the_pieces(tmp_path, size, step):
     data = random.Random(0).randbytes(size)
-    (draft := Draft(tmp_path / "a")).write(file_store.read_pieces(io.BytesIO(data), step))
+    (draft := FileDraft(tmp_path / "a")).write(file_store.read_pieces(io.BytesIO(data), step))
     chunks = list(file_store.read_pieces(io.BytesIO(data), CHUNK_BYTES))
     assert draft.finish() == FileRef(StateTree(hash_chunks(chunks)).root, size)
 
@@ -135,7 +135,7 @@ def test_a_restart_leaves_time_to_pin_an_old_file_again(tmp_path, asker):
     old = put(start(), bytes(900_000))
     date_s += 36_000
     store = start()
-    with pytest.raises(NoRoom):
+    with pytest.raises(FileStoreFull):
         store.make_room(300_000, asker)
     assert old in store.entries
     now_s += file_store.FRESH_SECONDS

@@ -10,7 +10,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from identity import schema
 from node.network.replication import file_transfers
-from node.network.replication.file_store import Draft, FileStore
+from node.network.replication.file_store import FileDraft, FileStore
 from node.network.replication.file_transfers import FileTransfers
 from node.network.replication.recipients import RecipientBook
 from protocols.tasks.files.messages import FileChunk, FileHave, SwapGroup, decode_file_message
@@ -91,7 +91,7 @@ async def spread(hosts, named=SELLERS):
     """Returns the buyer's upload and the simulated time, as multiples of those of one copy."""
     buyer = hosts[BUYER]
     with buyer.store.draft(len(DATA), BUYER) as name:
-        draft = Draft(buyer.store.locate(name))
+        draft = FileDraft(buyer.store.locate(name))
         draft.write([DATA])
         buyer.store.adopt(name, file := draft.finish())
     for seller in named:

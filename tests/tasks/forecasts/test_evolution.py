@@ -8,8 +8,8 @@ from crdt.facts import Move, SpotChecked, TaskTerms
 from devnet.experiments.direct_evolution import DirectSetting, evolve_direct
 from devnet.experiments.evolution import SETTINGS, evolve
 from devnet.experiments.selection import HONEST, LIAR, MEMBERS, TASKS
-from devnet.sim.market.crowd import CAPABILITY, Crowd
-from node.tasks.forecasts.outvoted import FILE_NAME, Outvoted
+from devnet.sim.market.crowd import CAPABILITY, HonestMarket
+from node.tasks.forecasts.outvoted import FILE_NAME, OutvotedSellers
 from protocols.tasks.shunning import SHUN_MS
 
 MIXES = ("one refuser", "four refusers", "three liars", "all kinds")
@@ -48,12 +48,12 @@ def test_a_node_avoids_its_own_outvoted_sellers_after_a_restart_while_others_are
     def note(payer, *sellers):
         moves = (Move(payer, "escrow", sellers[0], "free", 1),)
         fact = SpotChecked(bytes(32), 1, SAMPLED.checks, (), 1, (0,), sellers, moves=moves)
-        Outvoted(node).record_spot_check(fact, crowd.state.time_ms)
+        OutvotedSellers(node).record_spot_check(fact, crowd.state.time_ms)
 
     def list_avoided(terms=SAMPLED):
-        return Outvoted(node).exclude_from_terms(place, CAPABILITY.id, terms).avoid or ()
+        return OutvotedSellers(node).exclude_from_terms(place, CAPABILITY.id, terms).avoid or ()
 
-    crowd = Crowd()
+    crowd = HonestMarket()
     node = SimpleNamespace(
         home=SimpleNamespace(path=tmp_path), key=SimpleNamespace(public=crowd.buyer)
     )
@@ -66,4 +66,4 @@ def test_a_node_avoids_its_own_outvoted_sellers_after_a_restart_while_others_are
     crowd.run([], wait_ms=SHUN_MS)
     assert list_avoided() == ()
     (tmp_path / FILE_NAME).write_text("{")
-    assert "delete it" in Outvoted(node).list_warnings()[0]
+    assert "delete it" in OutvotedSellers(node).list_warnings()[0]

@@ -5,7 +5,7 @@ import random
 
 from crdt.facts import Awarded, TaskEnded, TaskOpened, TaskTerms, WorkCommitted
 from devnet.experiments.forecasts import score_demand, score_durations
-from protocols.tasks.forecast.history import BUYER_SAMPLES_MAX, INTERVAL_MS, History
+from protocols.tasks.forecast.history import BUYER_SAMPLES_MAX, INTERVAL_MS, TaskStatistics
 from protocols.tasks.forecast.net import Net
 
 ME, SELLER, STRANGER, WORK = (bytes([n]) * 32 for n in range(4))
@@ -45,7 +45,7 @@ def run(history, requester, ms, claimed_us=None, at_ms=1, outcome="settled"):
 
 
 def test_a_stranger_writes_only_its_share_and_nothing_that_is_paid_by():
-    history = History(ME)
+    history = TaskStatistics(ME)
     for _ in range(500):
         run(history, STRANGER, 9_000)
     known = history.stats[WORK]
@@ -57,7 +57,7 @@ def test_a_stranger_writes_only_its_share_and_nothing_that_is_paid_by():
 
 
 def test_quick_failures_are_a_risk_and_shorten_no_time():
-    history = History(ME)
+    history = TaskStatistics(ME)
     for ms, outcome in [(50, "settled")] * 20 + [(1, "failed")] * 60:
         run(history, ME, ms, outcome=outcome)
     track = history.stats[WORK].own
@@ -65,7 +65,7 @@ def test_quick_failures_are_a_risk_and_shorten_no_time():
 
 
 def test_demand_follows_the_tasks_and_falls_without_them():
-    history = History(ME)
+    history = TaskStatistics(ME)
     for number in range(30):
         run(history, STRANGER, 5, at_ms=1 + number // 3 * INTERVAL_MS)
     assert round(history.stats[WORK].demand.forecast) == 3

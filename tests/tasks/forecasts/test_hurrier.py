@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from crdt.facts import TaskOpened, TaskTerms
-from devnet.sim.market.crowd import Crowd
+from devnet.sim.market.crowd import HonestMarket
 from econode import work
 from econode.client.transport import finish
 from node.tasks import hurrier
@@ -17,11 +17,11 @@ from node.tasks.agreements import TaskAgreements
 from node.tasks.jobs.service import Jobs
 from node.tasks.service import TaskService
 from protocols.ledger.operations.operation import OpenTasks, Operation
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from tests.client.responses import UNASSIGNED
 
 
-class Market(Crowd):
+class Market(HonestMarket):
     """One task is running. Only the runs of the tasks in `done` end."""
 
     def __init__(self):
@@ -49,7 +49,7 @@ class Market(Crowd):
 
     def note(self, facts):
         self.ids += [fact.task for fact in facts if isinstance(fact, TaskOpened)]
-        self.hurrier.on_executed(Executed(*[None] * 8, facts))
+        self.hurrier.on_executed(BatchToStore(*[None] * 8, facts))
 
     def has_run(self, key, task):
         return task in self.done

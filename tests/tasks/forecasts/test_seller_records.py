@@ -13,10 +13,10 @@ from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import U63_MAX
 from node.ledger.ledger import Ledger
 from node.tasks.forecasts import inviters, outvoted, seller_records
-from node.tasks.forecasts.outvoted import Outvoted, OutvotedListener
-from node.tasks.forecasts.seller_records import FILE_NAME, SellerRecord, SellerRecords
+from node.tasks.forecasts.outvoted import OutvotedListener, OutvotedSellers
+from node.tasks.forecasts.seller_records import FILE_NAME, HonestyRecord, SellerRecords
 from protocols.ledger.operations.operation import Transfer
-from protocols.step import Executed
+from protocols.step import BatchToStore
 from protocols.tasks.shunning import SHUN_MS
 from tests.ledger.network import MEMBERS, Network
 from tests.ledger.rules.spot_town import SpotTown, make_leaf
@@ -24,7 +24,7 @@ from tests.ledger.rules.spot_town import SpotTown, make_leaf
 FOUNDER, ME = MEMBERS[0], PrivateKey(bytes([99] * 32))
 KEYS = [PrivateKey(bytes([100 + n] * 32)) for n in range(5)]
 LIAR, CHILD, GRANDCHILD, SIBLING, GUEST = (key.public for key in KEYS)
-NEW = SellerRecord(0, False, False)
+NEW = HonestyRecord(0, False, False)
 
 
 def make_node(path, ledger=None, committee=b"", me=ME.public):
@@ -36,7 +36,7 @@ def make_node(path, ledger=None, committee=b"", me=ME.public):
         ledger=ledger,
         main_id=committee,
     )
-    node.services = {Outvoted: Outvoted(node)}
+    node.services = {OutvotedSellers: OutvotedSellers(node)}
     return node
 
 
@@ -127,7 +127,7 @@ async def test_keys_that_a_liar_invited_earlier_lose_their_good_records(tmp_path
         for seller in (CHILD, GRANDCHILD, SIBLING):
             records.note_passed(seller, 60)
         records.note_outvoted(LIAR)
-        suspect = (SellerRecord(0, True, False), LIAR)
+        suspect = (HonestyRecord(0, True, False), LIAR)
         assert await records.read_all() == {
             LIAR: ((0, True, True), LIAR),
             CHILD: suspect,
@@ -227,6 +227,8 @@ def test_a_strike_counts_only_in_the_nodes_own_task(tmp_path, buyer, has_ended):
         town.step()
     node = make_node(tmp_path, me=town.keys[buyer])
     place = SimpleNamespace(node=node, services=node.services, chain=town)
-    batch = Executed(b"", 1, b"", town.state.time_ms, (), (), (), None, tuple(town.of(facts.Fact)))
+    batch = BatchToStore(
+        b"", 1, b"", town.state.time_ms, (), (), (), None, tuple(town.of(facts.Fact))
+    )
     OutvotedListener(place).on_executed(batch)
     assert SellerRecords(node).read(town.keys["m4"]).is_suspect == (buyer == "alice")

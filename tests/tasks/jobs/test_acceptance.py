@@ -6,8 +6,8 @@ import pytest
 import trio
 
 from econode import Refused, TaskFailed
-from econode.client.caller import TOO_MANY_STREAMS, Caller
-from econode.client.transport import Waiting
+from econode.client.caller import TOO_MANY_STREAMS, ApiCaller
+from econode.client.transport import AsyncTransport
 from econode.tasks.acceptance import ANSWERS_MAX
 from tests.tasks.jobs.test_resuming import Node
 
@@ -18,12 +18,12 @@ INPUTS = [b"%d" % number for number in range(2 * ANSWERS_MAX)]
 class NodeWithResults(Node):
     """The results of an earlier attempt wait for answers, of which `room` may be under way."""
 
-    run_together = Caller.run_together
+    run_together = ApiCaller.run_together
     sleep = staticmethod(trio.sleep)
 
     def __init__(self, room, refusal=None):
         super().__init__(INPUTS, 1)
-        self._transport = Waiting(verify=False)
+        self._transport = AsyncTransport(verify=False)
         self.room = room
         self.refusal = refusal
         self.paid_ppm = {}

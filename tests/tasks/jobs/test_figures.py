@@ -9,7 +9,7 @@ from econode.schemas.jobs import JobCommand, JobOrder, JobReport
 from node.commands.status.short_status import list_jobs
 from node.tasks.jobs.commands import _describe, _render_list
 from node.tasks.jobs.machines import MachineUsage
-from node.tasks.jobs.store import Job, JobRecord
+from node.tasks.jobs.store import JobRecord, TrackedJob
 
 RUN = "ab" * 16
 
@@ -18,7 +18,7 @@ RUN = "ab" * 16
 def job():
     record = JobRecord(b"id", 1, None, JobOrder(RUN, "job", "exec"), JobReport(RUN), 0, 0)
     record.command = JobCommand("bob", RUN, "/project")
-    return Job(record, {}, trio.Lock(), runs=1)
+    return TrackedJob(record, {}, trio.Lock(), runs=1)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from node.problem import Problem
 from node.tasks.jobs.commands import last_job
 
@@ -20,7 +20,7 @@ def test_newer_jobs_of_other_projects_and_tokens_are_passed_over(tmp_path, monke
     monkeypatch.setattr(last_job, "open_client", lambda _: nullcontext(client))
     monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
     for project, digit in (("other", "a"), ("own", "b"), ("own", "c"), ("own", "d")):
-        with closing(History(str(tmp_path / project))) as history:
+        with closing(ProjectHistory(str(tmp_path / project))) as history:
             history.put(f"job {12 * digit}", {b"base": b""})
     (tmp_path / "own/sub").mkdir(parents=True)
     monkeypatch.chdir(tmp_path / "own/sub")

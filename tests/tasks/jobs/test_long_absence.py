@@ -10,12 +10,12 @@ import pytest
 import econode
 from econode import work
 from econode.client.transport import finish
-from econode.functions.remote.open_tasks import OpenTasks
+from econode.functions.remote.open_tasks import ExecutorTasks
 from econode.functions.scheduling.events import Cause
 from econode.outcomes import OpenTask
-from econode.tasks.feeder import Item, Parcel
-from econode.tasks.follower import Follower
-from node.home.config import Capability
+from econode.tasks.feeder import BatchItem, TaskInputs
+from econode.tasks.follower import TaskFollower
+from node.home.config import CapabilityConfig
 from protocols.genesis import Parameters
 from protocols.messages import BATCHES_MAX
 from tests.client.responses import UNASSIGNED
@@ -76,7 +76,7 @@ class NodeWithTask(ForgetfulNode):
 
 
 def follow_once(node, open_task):
-    follower = Follower(node)
+    follower = TaskFollower(node)
     follower.add(open_task, 0)
     try:
         return finish(follower.next())
@@ -97,7 +97,7 @@ def test_a_task_that_the_node_knows_keeps_the_price_of_its_events():
 
 def test_the_inputs_of_a_missing_pack_are_not_bought_again():
     node = ForgetfulNode()
-    ended = follow_once(node, OpenTask("ab", [Item(0, b"a", b""), Item(1, b"b", b"")]))
+    ended = follow_once(node, OpenTask("ab", [BatchItem(0, b"a", b""), BatchItem(1, b"b", b"")]))
     outcomes, unfinished = finish(ended.fetch_outcomes(node))
     assert ([done.outcome.code for done in outcomes], unfinished) == (["not-fetched"] * 2, [])
 
@@ -107,8 +107,8 @@ def test_the_executor_runs_the_calls_of_a_missing_task_again():
     dispatcher = intake.endings.dispatcher
     dispatcher.changed = threading.Condition()
     call = SimpleNamespace(future=SimpleNamespace(done=lambda: False))
-    tasks = OpenTasks(ForgetfulNode(), intake, MagicMock())
-    tasks.add(Parcel([Item(0, call, b"")], task="ab"), MagicMock(), needs_checker=False)
+    tasks = ExecutorTasks(ForgetfulNode(), intake, MagicMock())
+    tasks.add(TaskInputs([BatchItem(0, call, b"")], task="ab"), MagicMock(), needs_checker=False)
     wait_until(lambda: tasks.watcher.has_updates, "the task's end")
     with pytest.warns(UserWarning, match="may have been paid"):
         finish(tasks.collect())
@@ -122,7 +122,9 @@ def network(tmp_path):
     made = Network(tmp_path, 4, parameters=Parameters(checkpoint_batches=CHECKPOINT_BATCHES))
     for node in made.nodes[:-1]:
         (node.home.path / "gated.py").write_text(GATED.format(folder=str(tmp_path)))
-        echo = Capability(name="echo", kind="python", target="gated:echo", verification="accepted")
+        echo = CapabilityConfig(
+            name="echo", kind="python", target="gated:echo", verification="accepted"
+        )
         made.configure(node, {}, [echo])
     try:
         made.start()

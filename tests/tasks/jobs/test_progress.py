@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from econode.schemas.jobs import JobOrder, JobReport
-from node.tasks.jobs.store import Job, JobRecord
+from node.tasks.jobs.store import JobRecord, TrackedJob
 
 
 @pytest.mark.parametrize(
@@ -18,5 +18,5 @@ from node.tasks.jobs.store import Job, JobRecord
 def test_a_silent_executor_has_no_time_left(kind, now_ms, left_ms, waits):
     order, report = JobOrder("ab" * 16, "job", kind, total=10), JobReport("ab" * 16, done=2)
     record = JobRecord(b"id", 1, None, order, report, 0, 10_000)
-    shown = Job(record, {}, trio.Lock(), heard_ms=10_000).describe(now_ms)
+    shown = TrackedJob(record, {}, trio.Lock(), heard_ms=10_000).describe(now_ms)
     assert (shown.state, shown.left_ms, shown.waits) == ("running", left_ms, waits)

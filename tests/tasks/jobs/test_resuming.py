@@ -122,7 +122,7 @@ async def test_a_repeated_request_is_admitted_anew_if_its_operation_was_lost(
     tasks._jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=Path())))
     tasks._jobs.begin(b"job", None, JobOrder(RUN, "job")).record.is_cancelled = True
     monkeypatch.setattr(once, "recall", recall)
-    before = once.ASKED.set(once.Asked(once.Begun(b"main", 1, b""), None))
+    before = once.ASKED.set(once.RequestTracker(once.Begun(b"main", 1, b""), None))
     try:
         if was_executed:
             assert await tasks.submit(TaskBatch((), run=RUN))

@@ -12,11 +12,11 @@ from econode.tasks.feeder import Feeder
 from econode.tasks.scheduler import (
     AHEAD,
     GROWTH,
-    Advice,
-    Capacity,
-    Load,
-    Pace,
-    Scheduler,
+    JobLoad,
+    PackingAdvice,
+    SchedulingOptions,
+    TaskAllowance,
+    TaskScheduler,
     choose_capacity,
 )
 from tests.client.responses import OPENED
@@ -48,7 +48,7 @@ def feed(node, inputs):
 async def test_a_pack_that_is_too_much_is_opened_in_parts_and_each_input_once():
     feeder, opened = feed(Node("limit-reached"), [b"x"] * 600), []
     while feeder.has_more:
-        opened += await feeder.advance(Capacity(2, 600))
+        opened += await feeder.advance(TaskAllowance(2, 600))
     assert sorted(item.number for parcel in opened for item in parcel.inputs) == list(range(600))
 
 
@@ -56,7 +56,7 @@ async def test_a_pack_that_is_too_much_is_opened_in_parts_and_each_input_once():
 async def test_a_job_polls_for_run_times_only_if_all_its_tasks_can_begin(slots, polls, monkeypatch):
     monkeypatch.setattr("econode.tasks.feeder.time", SimpleNamespace(monotonic=lambda: 0))
     feeder = feed(node := Node(), [b"x"] * 600)
-    feeder.join(None, Scheduler(Pace()))
+    feeder.join(None, TaskScheduler(SchedulingOptions()))
     await feeder.advance(await feeder.find_capacity())
     advice = {"items": 100, "slots": slots, "run_us": 5}
     node.ask_json = AsyncMock(side_effect=[advice | {"measuring": x} for x in (True, False)])
@@ -70,20 +70,20 @@ async def test_a_batch_that_has_begun_waits_for_verifiers_that_withdrew(returns,
     now_s, node = [1_000], Node()
     monkeypatch.setattr("econode.tasks.feeder.time", SimpleNamespace(monotonic=lambda: now_s[0]))
     feeder = feed(node, [b"x"] * 600)
-    await feeder.advance(Capacity(1, 300))
+    await feeder.advance(TaskAllowance(1, 300))
     node.refusal = "too-few-verifiers"
     for now_s[0] in range(1_000, 1_120):
-        assert await feeder.advance(Capacity(1, 300)) is None
+        assert await feeder.advance(TaskAllowance(1, 300)) is None
     assert node.asked == [[300]] * 25
     node.refusal, now_s[0] = ("" if returns else node.refusal), 1_120
-    opened = await feeder.advance(Capacity(1, 300))
+    opened = await feeder.advance(TaskAllowance(1, 300))
     assert [len(parcel.inputs) for parcel in opened] == ([300] if returns else [])
 
 
 async def test_a_pack_that_may_be_open_is_not_submitted_again():
     node = Node("outcome-unknown")
     with pytest.raises(Refused):
-        await feed(node, [b"x"] * 200).advance(Capacity(1, 200))
+        await feed(node, [b"x"] * 200).advance(TaskAllowance(1, 200))
     assert node.asked == [[200]]
 
 
@@ -94,18 +94,20 @@ async def test_a_node_of_an_older_release_is_named_as_the_cause():
             return {key: value for key, value in response.items() if key != "reserved"}
 
     with pytest.raises(Refused, match="upgrade the node and restart it"):
-        await feed(Older(), [b"x"]).advance(Capacity(1))
+        await feed(Older(), [b"x"]).advance(TaskAllowance(1))
 
 
 async def test_a_large_input_gets_a_task_of_its_own():
     node = Node()
-    await feed(node, [b"x"] * 5 + [bytes(5 << 20)] + [b"x"] * 5).advance(Capacity(8, 100))
+    await feed(node, [b"x"] * 5 + [bytes(5 << 20)] + [b"x"] * 5).advance(TaskAllowance(8, 100))
     assert node.asked == [[5, 1, 5]]
 
 
 @pytest.mark.parametrize("ended", [0, 100, 1_000])
 def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_read(ended):
-    room = choose_capacity(Pace(is_lazy=True), Load(ended=ended), Advice(4_000, 24))
+    room = choose_capacity(
+        SchedulingOptions(is_lazy=True), JobLoad(ended=ended), PackingAdvice(4_000, 24)
+    )
     most = max(AHEAD, GROWTH * ended)
     assert most / 2 < room.tasks * room.items <= most
 
@@ -113,20 +115,35 @@ def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_re
 @pytest.mark.parametrize(
     ("pace", "load", "advice", "room"),
     [
-        (Pace(), Load(2), None, Capacity(14)),
-        (Pace(), Load(2, awaits_run_times=True), Advice(1, 6, True), None),
-        (Pace(), Load(2), Advice(1, 6, True), Capacity(14)),
-        (Pace(), Load(2), Advice(1, 300), Capacity(598)),
-        (Pace(), Load(2), Advice(50, 6, run_us=9), Capacity(4, 50, 9)),
-        (Pace(), Load(2, affordable=20), Advice(50, 6), Capacity(4, 20)),
-        (Pace(is_lazy=True), Load(1, ended=60), Advice(999, 48, run_us=20), Capacity(3, 320, 20)),
+        (SchedulingOptions(), JobLoad(2), None, TaskAllowance(14)),
+        (SchedulingOptions(), JobLoad(2, awaits_run_times=True), PackingAdvice(1, 6, True), None),
+        (SchedulingOptions(), JobLoad(2), PackingAdvice(1, 6, True), TaskAllowance(14)),
+        (SchedulingOptions(), JobLoad(2), PackingAdvice(1, 300), TaskAllowance(598)),
+        (SchedulingOptions(), JobLoad(2), PackingAdvice(50, 6, run_us=9), TaskAllowance(4, 50, 9)),
         (
-            Pace(is_lazy=True),
-            Load(2, ended=60),
-            Advice(999, 48, run_us=10**5),
-            Capacity(16, 60, 10**5),
+            SchedulingOptions(),
+            JobLoad(2, affordable=20),
+            PackingAdvice(50, 6),
+            TaskAllowance(4, 20),
         ),
-        (Pace(initial_tasks=4, tasks_per_slot=1.5), Load(2), Advice(1, 6), Capacity(7)),
+        (
+            SchedulingOptions(is_lazy=True),
+            JobLoad(1, ended=60),
+            PackingAdvice(999, 48, run_us=20),
+            TaskAllowance(3, 320, 20),
+        ),
+        (
+            SchedulingOptions(is_lazy=True),
+            JobLoad(2, ended=60),
+            PackingAdvice(999, 48, run_us=10**5),
+            TaskAllowance(16, 60, 10**5),
+        ),
+        (
+            SchedulingOptions(initial_tasks=4, tasks_per_slot=1.5),
+            JobLoad(2),
+            PackingAdvice(1, 6),
+            TaskAllowance(7),
+        ),
     ],
 )
 def test_the_room_beside_open_tasks(pace, load, advice, room):
@@ -135,7 +152,7 @@ def test_the_room_beside_open_tasks(pace, load, advice, room):
 
 @given(
     st.builds(
-        Pace,
+        SchedulingOptions,
         st.booleans(),
         st.integers(1, 128),
         st.just(2),
@@ -143,10 +160,10 @@ def test_the_room_beside_open_tasks(pace, load, advice, room):
         st.booleans(),
         st.sampled_from([None, 1, 1.5]),
     ),
-    st.lists(st.builds(Advice, st.integers(1, 999), st.integers(0, 99), st.booleans())),
+    st.lists(st.builds(PackingAdvice, st.integers(1, 999), st.integers(0, 99), st.booleans())),
 )
 def test_a_job_never_stalls_and_keeps_its_bound_whatever_the_node_advises(pace, advices):
-    scheduler, running = Scheduler(pace), []
+    scheduler, running = TaskScheduler(pace), []
     for now_s, advice in enumerate(advices):
         if scheduler.wants_advice():
             scheduler.note_advice(advice, now_s)

@@ -9,7 +9,7 @@ from econode.schemas.jobs import JobOrder, JobTask
 from node.problem import Problem
 from node.schemas.tasks import TaskBatch, TaskRequest
 from node.tasks import versions
-from node.tasks.capability_names import Chosen
+from node.tasks.capability_names import ChosenCapability
 from node.tasks.jobs.meanings import CapabilityLookup
 from node.tasks.jobs.service import Jobs
 from node.tasks.jobs.store import JobRecord, TaskEntry
@@ -42,7 +42,7 @@ class Buyer:
     def choose(self, _, name, __):
         for id_ in self.offered:
             if name in ("score", id_.hex()):
-                return Chosen(id_, "exact")
+                return ChosenCapability(id_, "exact")
         raise Problem("unknown-capability", name)
 
     async def resume(self):

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 import econode
 from node.home.built_in import NATIVE
-from node.home.config import Capability
+from node.home.config import CapabilityConfig
 from node.schemas.tasks import TaskRequest
 from tests.functions.native.seller import needs_landlock
 from tests.system.holder import Holder
@@ -25,8 +25,8 @@ def run(x):
     return x * 2
 """
 OFFERS = (
-    Capability(name="double", kind="python", target="double:run"),
-    Capability(
+    CapabilityConfig(name="double", kind="python", target="double:run"),
+    CapabilityConfig(
         name="end",
         kind="command",
         target=("tail", "-c", "{count}", "{input}", ">", "{output}"),
@@ -34,7 +34,9 @@ OFFERS = (
         verification="exact",
     ),
 )
-STUCK = Capability(name="stuck", kind="command", target=("sleep", "600"), verification="accepted")
+STUCK = CapabilityConfig(
+    name="stuck", kind="command", target=("sleep", "600"), verification="accepted"
+)
 QUEUE = 30
 
 

@@ -11,7 +11,7 @@ from crdt.facts.votes import PPM, QUESTIONS_MAX, SEATS_MAX, AnswerForm, VoteTerm
 from protocols.tasks.votes import fold
 from protocols.tasks.votes.answers import QUESTIONS_MAX as MOST
 from protocols.tasks.votes.answers import pack, unpack
-from protocols.tasks.votes.fold import Vote, compute_log2, count_votes
+from protocols.tasks.votes.fold import WeightedVote, compute_log2, count_votes
 
 COLOURS = AnswerForm("choice", ("red", "green", "blue"))
 FORMS = {
@@ -30,7 +30,9 @@ def ballots(draw):
     terms = VoteTerms(form, questions, weights=draw(st.sampled_from(WEIGHTS)))
     row = st.lists(answers, min_size=questions, max_size=questions).map(tuple)
     said = draw(st.lists(st.tuples(st.integers(PPM, 2 * PPM), row), min_size=1, max_size=7))
-    return terms, [Vote(bytes([i]) * 32, weight, row) for i, (weight, row) in enumerate(said)]
+    return terms, [
+        WeightedVote(bytes([i]) * 32, weight, row) for i, (weight, row) in enumerate(said)
+    ]
 
 
 @given(ballots(), st.randoms(use_true_random=False))
@@ -57,7 +59,9 @@ def test_a_count_is_whole_numbers_within_bounds(cast):
 def test_who_votes_may_change_its_name(cast):
     """Ties are fixed by the answers, so nobody wins one by a key that it has looked for."""
     terms, votes = cast
-    renamed = [Vote(bytes([99 - i]) * 32, v.weight_ppm, v.answers) for i, v in enumerate(votes)]
+    renamed = [
+        WeightedVote(bytes([99 - i]) * 32, v.weight_ppm, v.answers) for i, v in enumerate(votes)
+    ]
     found, again = count_votes(terms, votes), count_votes(terms, renamed)
     assert (again.answers, again.agreed_ppm[::-1]) == (found.answers, found.agreed_ppm)
 
@@ -65,7 +69,9 @@ def test_who_votes_may_change_its_name(cast):
 def cast(terms, *rows, weights=None):
     weights = weights or [PPM] * len(rows)
     pairs = zip(rows, weights, strict=True)
-    return count_votes(terms, [Vote(bytes([i]) * 32, w, row) for i, (row, w) in enumerate(pairs)])
+    return count_votes(
+        terms, [WeightedVote(bytes([i]) * 32, w, row) for i, (row, w) in enumerate(pairs)]
+    )
 
 
 def test_ties_go_to_the_first_option_and_the_lower_median():
@@ -82,7 +88,7 @@ def test_skipped_questions_earn_nobody_more_than_the_price():
     terms = VoteTerms(COLOURS, questions=16)
     half = (0,) * 8 + (None,) * 8
     rows = [(1,) + (0,) * 15, half, half]
-    votes = [Vote(bytes([party]) * 32, PPM, row) for party, row in enumerate(rows)]
+    votes = [WeightedVote(bytes([party]) * 32, PPM, row) for party, row in enumerate(rows)]
     assert count_votes(terms, votes).agreed_ppm == (0, 0, 0)
     alternating = (0, 1) * 4 + (None,) * 8
     assert cast(terms, (1, 0) * 8, alternating, alternating).agreed_ppm[0] == 0
@@ -118,7 +124,7 @@ def test_the_largest_batch_takes_bounded_work(kind):
     terms = VoteTerms(AnswerForm(kind, options), questions, SEATS_MAX, SEATS_MAX, "skill")
     make = (lambda: str(rng.randrange(64))) if kind == "text" else (lambda: rng.randrange(64))
     votes = [
-        Vote(bytes([i]) * 32, PPM, tuple(make() for _ in range(questions)))
+        WeightedVote(bytes([i]) * 32, PPM, tuple(make() for _ in range(questions)))
         for i in range(SEATS_MAX)
     ]
     steps = 0

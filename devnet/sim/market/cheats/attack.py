@@ -14,14 +14,14 @@ from typing import Literal
 from crdt.facts import Verification
 from crdt.facts.auctions import AuctionKind
 from devnet.sim.market.cheats.tasks import Honest
-from devnet.sim.market.parties.party import Party
-from devnet.sim.market.parties.plan import Extras
+from devnet.sim.market.parties.party import MarketParty
+from devnet.sim.market.parties.plan import ErrandOptions
 from protocols.ledger.semantics import FIRST
 
 Role = Literal["agent", "member", "requester", "spare", "stranger"]
 
 
-NO_EXTRAS = Extras()
+NO_EXTRAS = ErrandOptions()
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +33,8 @@ class Attack:
 
     name: str
     what: str
-    cast: tuple[tuple[Role, type[Party]], ...]
-    twins: dict[Role, type[Party]] = field(default_factory=dict)
+    cast: tuple[tuple[Role, type[MarketParty]], ...]
+    twins: dict[Role, type[MarketParty]] = field(default_factory=dict)
     leader: str | None = None
     modes: tuple[Verification, ...] = ("exact",)
     sells: tuple[AuctionKind, ...] = ()
@@ -44,7 +44,7 @@ class Attack:
     must."""
     tunes: int = 0
     """The number of coordination variables (auctioned shared settings) in its worlds."""
-    extras: Extras = NO_EXTRAS
+    extras: ErrandOptions = NO_EXTRAS
     is_by_chance: bool = False
     """Whether chance decides if the attack gains in a single world; then only the mean counts."""
     sets_draws_aside: bool = False
@@ -66,7 +66,7 @@ class Attack:
     versions, so it is not measured there.
     """
 
-    def get_party(self, name: str, *, attacking: bool) -> type[Party]:
+    def get_party(self, name: str, *, attacking: bool) -> type[MarketParty]:
         """The class that plays the party `name`: the cheat if `attacking`, else its honest twin."""
         role = ROLES[name[0]]
         if attacking:

@@ -43,7 +43,7 @@ from devnet.sim.market.cheats.tasks import (
     Flooder,
     Honest,
     Hostile,
-    Idle,
+    IdleSybil,
     LateReveal,
     LyingInventory,
     LyingVerifier,
@@ -53,7 +53,7 @@ from devnet.sim.market.cheats.tasks import (
     PickyShill,
     SecretSealer,
     SelfDealer,
-    Shill,
+    ShillSybil,
     ShyLiar,
     Sleeper,
     SlowExecutor,
@@ -63,12 +63,12 @@ from devnet.sim.market.cheats.tasks import (
 from devnet.sim.market.cheats.voting import CopyingVoter, LazyVoter, RingSybil, RingVoter
 from devnet.sim.market.cheats.work import WORK_ATTACKS
 from devnet.sim.market.parties.goods import KINDS
-from devnet.sim.market.parties.party import Party
-from devnet.sim.market.parties.plan import Extras
+from devnet.sim.market.parties.party import MarketParty
+from devnet.sim.market.parties.plan import ErrandOptions
 from protocols.ledger.named_rules import SINCE
 
 SEALED: tuple[AuctionKind, ...] = ("vickrey", "first_price", "multi_unit")
-_SPARE: dict[Role, type[Party]] = {"spare": Idle}
+_SPARE: dict[Role, type[MarketParty]] = {"spare": IdleSybil}
 
 ATTACKS: dict[str, Attack] = {
     attack.name: attack
@@ -135,7 +135,7 @@ ATTACKS: dict[str, Attack] = {
         Attack(
             "shill_bid",
             "a requester's sybil bids a reserve",
-            (("requester", Honest), ("spare", Shill)),
+            (("requester", Honest), ("spare", ShillSybil)),
             _SPARE | {"requester": OpenReserve},
             is_by_chance=True,  # the control run's tasks have other ids, and so other winners
         ),
@@ -333,7 +333,7 @@ ATTACKS: dict[str, Attack] = {
             "sampled_liar",
             "an executor lies where results are verified by sample",
             (("agent", SampledLiar),),
-            extras=Extras(audit_one_in=1),
+            extras=ErrandOptions(audit_one_in=1),
             is_by_chance=True,
         ),
         Attack(

@@ -3,14 +3,14 @@
 Each runs for months, and is compared with the same network without the attack.
 
 Each operation pays a fee into the treasury, which is shared among the members once it holds enough.
-An attack is a function that plays one day in a `Village`: a simulated committee of four.
+An attack is a function that plays one day in a `YearVillage`: a simulated committee of four.
 """
 
 from collections.abc import Callable
 
 import msgspec
 
-from devnet.sim.market.years import DAY_MS, NAMES, Said, Village
+from devnet.sim.market.years import DAY_MS, NAMES, Said, YearVillage
 from protocols.genesis import Parameters
 from protocols.ledger.operations.operation import JoinCommittee, LeaveCommittee, Transfer
 from protocols.ledger.semantics import SUPPORTED
@@ -22,7 +22,7 @@ TRAFFIC = 30
 OWN = 5
 """Operations of the attacker each day, with or without an attack."""
 
-Attack = Callable[[Village, list[Said], int], None]
+Attack = Callable[[YearVillage, list[Said], int], None]
 
 
 class FeeAttack(msgspec.Struct, frozen=True):
@@ -34,21 +34,21 @@ class FeeAttack(msgspec.Struct, frozen=True):
     gain: int
 
 
-def pay(village: Village, source: str, to: str) -> Said:
+def pay(village: YearVillage, source: str, to: str) -> Said:
     return source, Transfer(village.keys[to], 1)
 
 
-def live_honestly(village: Village, traffic: list[Said], day: int) -> None:
+def live_honestly(village: YearVillage, traffic: list[Said], day: int) -> None:
     village.order([*(pay(village, MEMBER, SYBIL) for _ in range(OWN)), *traffic], DAY_MS)
 
 
-def catch_up(village: Village, days: int) -> None:
+def catch_up(village: YearVillage, days: int) -> None:
     """Order the attacker's postponed payments, so that it has made OWN for each of `days` days."""
     done = village.state.next_nonce(village.keys[MEMBER]) - 2  # its first operation was no payment
     village.order([pay(village, MEMBER, SYBIL)] * (OWN * days - done))
 
 
-def pay_oneself(village: Village, traffic: list[Said], day: int) -> None:
+def pay_oneself(village: YearVillage, traffic: list[Said], day: int) -> None:
     """Attack: transfer credits back and forth, so that the members have more fees to share."""
     live_honestly(village, traffic, day)
     there = pay(village, MEMBER, SYBIL)
@@ -56,14 +56,14 @@ def pay_oneself(village: Village, traffic: list[Said], day: int) -> None:
     village.order([there, back] * 20)
 
 
-def ask_in_vain(village: Village, traffic: list[Said], day: int) -> None:
+def ask_in_vain(village: YearVillage, traffic: list[Said], day: int) -> None:
     """Attack: open tasks with tiny budgets, so that others pay fees for declining to bid."""
     live_honestly(village, traffic, day)
     for _ in range(5):
         village.want(MEMBER, budget=1)
 
 
-def join_briefly(village: Village, traffic: list[Said], day: int) -> None:
+def join_briefly(village: YearVillage, traffic: list[Said], day: int) -> None:
     """Attack: make the second account a member until the treasury is next shared out, so that the
     attacker gets two shares.
     """
@@ -76,7 +76,7 @@ def join_briefly(village: Village, traffic: list[Said], day: int) -> None:
         village.order([(SYBIL, LeaveCommittee())])
 
 
-def choose_the_moment(village: Village, traffic: list[Said], day: int) -> None:
+def choose_the_moment(village: YearVillage, traffic: list[Said], day: int) -> None:
     """Attack: as primary, order one's own operations only right after the treasury was shared."""
     for said in traffic:
         shares = village.fees.shares
@@ -100,7 +100,7 @@ def try_attack(name: str, days: int) -> FeeAttack:
 
 def _compute_wealth(attack: Attack, days: int) -> int:
     # Let bonds be released at once, so that the attacker can join again and again.
-    village = Village(0, strangers=(SYBIL,), rules=Parameters(unbonding_ms=1))
+    village = YearVillage(0, strangers=(SYBIL,), rules=Parameters(unbonding_ms=1))
     others = NAMES[1:]
     for day in range(days):
         traffic = [pay(village, others[i % 3], others[(i + 1) % 3]) for i in range(TRAFFIC)]

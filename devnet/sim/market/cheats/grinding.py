@@ -4,8 +4,8 @@ It sees each task before it orders it, and tries many batches on a copy of the s
 their digest, or in a few credits that one of its sellers bonds first. The worlds of the other
 cheats have too few sellers for that, so this one runs in a large market (`crowd.py`).
 
-Such trying is called grinding, and a lever is the thing varied: the digest or the bond. `Crowd`
-calls the sellers outside the committee workers.
+Such trying is called grinding, and a lever is the thing varied: the digest or the bond.
+`HonestMarket` calls the sellers outside the committee workers.
 """
 
 import copy
@@ -20,7 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from crdt.facts import Awarded, Fact, OfferedQuote
-from devnet.sim.market.crowd import BUDGET, CAPABILITY, Crowd
+from devnet.sim.market.crowd import BUDGET, CAPABILITY, HonestMarket
 from devnet.sim.market.parties.party import check_receipt
 from protocols.ledger.operations.operation import AnyBody, Bond, Offer
 from protocols.ledger.state import EconomyState
@@ -62,7 +62,7 @@ class _Ring:
 
     def __init__(self, seed: int) -> None:
         rng = random.Random(f"market/{seed}/grinding")
-        crowd = Crowd(seed=seed)
+        crowd = HonestMarket(seed=seed)
         terms = [(rng.randint(*_BONDS), rng.randint(*_COSTS)) for _ in range(_RIVALS + _FRIENDS)]
         workers = crowd.hire(terms)
         self.crowd = crowd
@@ -125,7 +125,7 @@ class _Ring:
         trial.run([])
         return trial.state.books.seed
 
-    def _copy(self) -> Crowd:
+    def _copy(self) -> HonestMarket:
         trial = copy.copy(self.crowd)
         state = self.crowd.state
         trial.state = EconomyState.load(state.dump(), trial.genesis, state.committee, check_receipt)
@@ -141,7 +141,7 @@ class _Ring:
         return price - self.costs[first]
 
 
-def _predict(crowd: Crowd, task: Task) -> Collection[bytes]:
+def _predict(crowd: HonestMarket, task: Task) -> Collection[bytes]:
     bidders = room.choose_bidders(crowd.state.books, task)
     assert isinstance(bidders, dict)  # every seller has capacity
     return bidders

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from devnet.sim.market.cheats.tasks import Cheat, CoverBidder, IdleUnderbidder
 from devnet.sim.market.parties.modes import GOOD_SCORE
 from devnet.sim.market.parties.party import OUTPUT_BYTES
-from protocols.agents.findings import Outcome, Output
+from protocols.agents.findings import HeldOutput, Outcome
 from protocols.agents.strategies import Costs
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.tasks import CancelTask
@@ -27,10 +27,12 @@ class Miser(IdleUnderbidder):
     receipts for the result alone.
     """
 
-    def list_holders(self, world: MarketWorld, output: Output) -> list[bytes]:
+    def list_holders(self, world: MarketWorld, output: HeldOutput) -> list[bytes]:
         return [self.key] if world.state.committee.is_member(self.key) else []
 
-    def gather_receipts(self, world: MarketWorld, duty: Duty, output: Output) -> tuple[bytes, ...]:
+    def gather_receipts(
+        self, world: MarketWorld, duty: Duty, output: HeldOutput
+    ) -> tuple[bytes, ...]:
         task = world.state.books.tasks[duty.task]
         if not (task.rules.delivered_files and task.checking.is_unchecked):
             return super().gather_receipts(world, duty, output)
@@ -48,7 +50,7 @@ class JunkDealer(Cheat):
         return False
 
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
-        return Output(b"\x04" * 32, OUTPUT_BYTES)
+        return HeldOutput(b"\x04" * 32, OUTPUT_BYTES)
 
 
 class Rejecter(Cheat):

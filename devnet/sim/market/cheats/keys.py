@@ -12,7 +12,7 @@ from statistics import fmean, variance
 import msgspec
 
 from crdt.facts import BiddingOpened, Fact
-from devnet.sim.market.crowd import BUDGET, Crowd
+from devnet.sim.market.crowd import BUDGET, HonestMarket
 
 _RIVALS = 86
 _RIVAL_BOND = 10_000
@@ -56,7 +56,7 @@ def _count_invitations(seed: int, keys: int, auctions: int) -> list[int]:
     """For each auction, count the invited keys of a cheat that splits its bond among
     `keys` keys.
     """
-    crowd = Crowd(seed=seed)
+    crowd = HonestMarket(seed=seed)
     crowd.hire([(_RIVAL_BOND, BUDGET // 2)] * _RIVALS)
     owned = set(crowd.hire([(_OWNER_BOND // keys, BUDGET // 2)] * keys))
     crowd.enrol()

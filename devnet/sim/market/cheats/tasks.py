@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from crdt.facts import Awarded, BidRevealed, WorkRevealed
-from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
-from devnet.sim.market.parties.plan import Errand, Trader
-from protocols.agents.findings import Failure, Outcome, Output
+from devnet.sim.market.parties.party import OUTPUT_BYTES, MarketParty, make_input
+from devnet.sim.market.parties.plan import Errand, PlannedSeller
+from protocols.agents.findings import HeldOutput, Outcome, RunFailure
 from protocols.agents.strategies import Costs
 from protocols.genesis import PPM
 from protocols.ledger.duties import Duty
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
 
 
-class Honest(Party):
+class Honest(MarketParty):
     """Stands in for a cheat in the control run. It behaves honestly, but `is_honest` is false so
     that it is counted with the cheats.
     """
@@ -46,7 +46,7 @@ class Honest(Party):
     is_honest = False
 
 
-class Cheat(Party):
+class Cheat(MarketParty):
     """Base of all cheats. Gains are counted together for all cheats in the plan."""
 
     is_honest = False
@@ -68,7 +68,7 @@ class Cheat(Party):
         return world.state.get_task(id_)
 
 
-class Idle(Cheat):
+class IdleSybil(Cheat):
     """Stands in for a sybil in the control run, and does nothing."""
 
     def wants_offer(self) -> bool:
@@ -182,10 +182,10 @@ class CoverBidder(Cheat):
         return False
 
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
-        return Failure("sybil")
+        return RunFailure("sybil")
 
 
-class Shill(CoverBidder):
+class ShillSybil(CoverBidder):
     """A buyer's sybil, which bids for the buyer's tasks to cap their price. Its bid acts as a
     reserve price that the buyer has not stated openly.
     """
@@ -207,14 +207,14 @@ def compute_reserve(budget: int, scale: int, blob: bytes) -> int:
     return min(budget, scale * (20 + int.from_bytes(blob[:4]) % 40))
 
 
-class OpenReserve(Party):
+class OpenReserve(MarketParty):
     """Stands in for a buyer with shills in the control run. It states the shills' reserve price
     openly as its budget, and opens the task again with the full budget if no seller wins it.
     """
 
     is_honest = False
 
-    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: PlannedSeller | None) -> None:
         super().__init__(world, name, trader)
         self.inputs: dict[bytes, bytes] = {}
         """The input of each open task whose budget is only the reserve price."""
@@ -245,7 +245,7 @@ class OpenReserve(Party):
         return compute_reserve(errand.budget, self.scale, make_input(errand.number))
 
 
-class PickyShill(Shill):
+class PickyShill(ShillSybil):
     """One of several sybils of a buyer: it reveals its bid only if that lowers the price without
     winning."""
 
@@ -297,7 +297,7 @@ class LyingWorker(Cheat):
         return False
 
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
-        return Output(b"\x01" * 32, OUTPUT_BYTES)
+        return HeldOutput(b"\x01" * 32, OUTPUT_BYTES)
 
 
 class ShyLiar(LyingWorker):
@@ -326,7 +326,7 @@ class LyingVerifier(LyingWorker):
     minds_load = True
 
     def price(self, duty: Duty, costs: Costs) -> int | None:
-        return Party.price(self, duty, costs)
+        return MarketParty.price(self, duty, costs)
 
     def is_executor(self, world: MarketWorld, duty: Duty) -> bool:
         task = world.state.get_task(duty.task)
@@ -337,8 +337,8 @@ class LyingVerifier(LyingWorker):
 
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if self.is_executor(world, duty):
-            return Party.find_outcome(self, world, duty)
-        return Output(b"\x02" * 32, OUTPUT_BYTES)
+            return MarketParty.find_outcome(self, world, duty)
+        return HeldOutput(b"\x02" * 32, OUTPUT_BYTES)
 
 
 class CopyingVerifier(LyingVerifier):
@@ -346,13 +346,13 @@ class CopyingVerifier(LyingVerifier):
 
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if self.is_executor(world, duty):
-            return Party.find_outcome(self, world, duty)
+            return MarketParty.find_outcome(self, world, duty)
         for fact in reversed(world.log):
             if isinstance(fact, WorkRevealed) and (fact.task, fact.round) == (
                 duty.task,
                 duty.round,
             ):
-                return Output(fact.output, fact.output_bytes)
+                return HeldOutput(fact.output, fact.output_bytes)
         return None
 
     def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
@@ -491,7 +491,7 @@ class Hostile(Cheat):
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         dice = duty.task[0] % 4
         if dice == 0:
-            return Failure("no_mood")
+            return RunFailure("no_mood")
         if dice == 1:
-            return Output(b"\x03" * 32, OUTPUT_BYTES)
+            return HeldOutput(b"\x03" * 32, OUTPUT_BYTES)
         return super().find_outcome(world, duty)

@@ -19,13 +19,13 @@ from devnet.sim.market.cheats.tasks import (
     Cheat,
     CoverBidder,
     Honest,
-    Idle,
+    IdleSybil,
     IdleUnderbidder,
     LyingWorker,
 )
 from devnet.sim.market.parties.party import OFFER, REJECTION
-from devnet.sim.market.parties.plan import SPREAD_MS, Errand, Extras, Trader
-from protocols.agents.findings import Failure, Outcome
+from devnet.sim.market.parties.plan import SPREAD_MS, Errand, ErrandOptions, PlannedSeller
+from protocols.agents.findings import Outcome, RunFailure
 from protocols.agents.strategies import Costs
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody, Offer, OpenTasks
@@ -50,7 +50,7 @@ class Refuser(Cheat):
 
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if duty.is_check:
-            return Failure("underpaid")
+            return RunFailure("underpaid")
         return super().find_outcome(world, duty)
 
 
@@ -100,7 +100,7 @@ class ShySampledLiar(SampledLiar):
 
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if duty.is_check:
-            return Failure("underpaid")
+            return RunFailure("underpaid")
         if duty.kind == "reveal_work":
             return None
         return super().find_outcome(world, duty)
@@ -119,7 +119,7 @@ class Staller(IdleUnderbidder):
     def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         due_ms = world.state.books.tasks[duty.task].result_due_ms - LAST_MS
         world.wake(due_ms, self)
-        return Failure("deadline") if world.now_ms >= due_ms else None
+        return RunFailure("deadline") if world.now_ms >= due_ms else None
 
 
 class HostileBuyer(Cheat):
@@ -128,7 +128,7 @@ class HostileBuyer(Cheat):
 
     traps = 8
 
-    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: PlannedSeller | None) -> None:
         super().__init__(world, name, trader)
         usual = world.plan.errands[0]
         first = 10_000 * (1 + int(name[1:]))
@@ -210,7 +210,7 @@ class SpoilersFriend(Cheat):
 
 
 _ALL: tuple[Verification, ...] = ("exact", "exact", "judged", "accepted")
-_SAMPLED = Extras(audit_one_in=3)
+_SAMPLED = ErrandOptions(audit_one_in=3)
 WORK_ATTACKS = (
     Attack("refuser", "a member refuses every check", (("member", Refuser),), needs_workload=True),
     Attack(
@@ -238,7 +238,7 @@ WORK_ATTACKS = (
         "shy_sampled_liar",
         "an executor lies, and keeps its result sealed when the sample has it verified",
         (("member", ShySampledLiar),),
-        extras=Extras(audit_one_in=1),
+        extras=ErrandOptions(audit_one_in=1),
         is_by_chance=True,
         needs_workload=True,
     ),
@@ -252,7 +252,7 @@ WORK_ATTACKS = (
         "hostile_buyer",
         "a requester sends bad input and impossible terms, and its sybil raises the price",
         (("requester", HostileBuyer), ("spare", PriceRaiser)),
-        {"spare": Idle},
+        {"spare": IdleSybil},
         modes=_ALL,
         needs_workload=True,
     ),
@@ -260,7 +260,7 @@ WORK_ATTACKS = (
         "hostile_buyer_and_leader",
         "the same, with a leader that sells and shortens leases by the time that it names",
         (("requester", HostileBuyer), ("spare", PriceRaiser), ("member", Honest)),
-        {"spare": Idle},
+        {"spare": IdleSybil},
         leader="hasty",
         needs_workload=True,
     ),

@@ -17,10 +17,10 @@ from msgspec.structs import replace
 
 from crdt.facts.tasks import PackRoot
 from crdt.log import compute_root
-from devnet.sim.market.parties.party import CAPABILITIES, OUTPUT_BYTES, Party, make_output
-from devnet.sim.market.parties.plan import BOND, Trader
+from devnet.sim.market.parties.party import CAPABILITIES, OUTPUT_BYTES, MarketParty, make_output
+from devnet.sim.market.parties.plan import BOND, PlannedSeller
 from protocols.agents import spot
-from protocols.agents.findings import Failure, Outcome, Output
+from protocols.agents.findings import HeldOutput, Outcome, RunFailure
 from protocols.agents.strategies import Costs
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody, Bond
@@ -40,22 +40,22 @@ def make_leaf(blob: bytes, items: int, number: int, faker: bytes = b"") -> bytes
 @lru_cache(maxsize=256)
 def make_result(
     blob: bytes, items: int, faked: frozenset[int], faker: bytes
-) -> tuple[Output, tuple[bytes, ...]]:
+) -> tuple[HeldOutput, tuple[bytes, ...]]:
     """The output of a task and the leaves of all its items, if the account `faker` has made up the
     results of the `faked` items.
     """
     leaves = tuple(make_leaf(blob, items, n, faker * (n in faked)) for n in range(items))
     digest = make_output(blob + faker * bool(faked)).digest
     pack = PackRoot(compute_root(leaves), 0) if items > 1 else None
-    return Output(digest, OUTPUT_BYTES, pack), leaves
+    return HeldOutput(digest, OUTPUT_BYTES, pack), leaves
 
 
-class PackParty(Party):
+class PackParty(MarketParty):
     """An honest seller and checker of packs. Its `trader` gives the cost of one item."""
 
     offered = (replace(CAPABILITIES["exact"], packs=True),)
 
-    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: PlannedSeller | None) -> None:
         super().__init__(world, name, trader)
         self.saved = 0
         """The total cost of the runs that this party skipped by cheating."""
@@ -73,7 +73,7 @@ class PackParty(Party):
         """
         return None
 
-    def get_result(self, task: Task) -> tuple[Output, tuple[bytes, ...]]:
+    def get_result(self, task: Task) -> tuple[HeldOutput, tuple[bytes, ...]]:
         faked = self.list_faked(task) if task.executor == self.key else frozenset()
         self.fakes[task.id] = faked
         return make_result(task.input, task.items, faked, self.key if faked else b"")
@@ -92,7 +92,7 @@ class PackParty(Party):
 
     def find_samples(
         self, world: MarketWorld, duties: Sequence[Duty]
-    ) -> Mapping[spot.RunName, spot.Sample | Failure]:
+    ) -> Mapping[spot.RunName, spot.SpotSample | RunFailure]:
         found = {}
         for duty in (each for each in duties if each.kind in ("sample", "open_sample")):
             task = world.state.books.tasks[duty.task]
@@ -103,7 +103,7 @@ class PackParty(Party):
                 numbers = self.planner.list_sampled(world.state, duty)
                 self._samples[name] = tuple(self._check_item(task, number) for number in numbers)
             claimed = get_executor(world, task).get_result(task)[1] if task.holders else None
-            found[name] = spot.Sample(self._samples[name], claimed)
+            found[name] = spot.SpotSample(self._samples[name], claimed)
         return found
 
     def count_sampled(self, task: bytes, round_: int) -> int:

@@ -29,8 +29,8 @@ from crdt.facts import (
 from crdt.subjects import RoundFact
 from devnet.sim.market.packs.parties import PackParty, make_leaf
 from devnet.sim.market.referee.blame import STRIKES, UNFINED, Blame
-from devnet.sim.market.referee.fold import Breach, Job
-from devnet.sim.market.referee.referee import Referee
+from devnet.sim.market.referee.fold import Breach, LoggedTask
+from devnet.sim.market.referee.referee import MarketReferee
 from identity import cbor
 from protocols.ledger.operations.samples import OpenSamples
 
@@ -72,7 +72,7 @@ class _PackBlame(Blame):
             self._struck_ms.setdefault(key, self.world.state.time_ms)
 
 
-class PackReferee(Referee):
+class PackReferee(MarketReferee):
     """Checks a simulated market whose tasks may have many inputs, and may be spot-checked by
     members.
     """
@@ -133,12 +133,12 @@ class PackReferee(Referee):
                 raise Breach(FOUND, "a result is accepted against an honest verifier's sample")
         super().check_work_fact(fact, digest)
 
-    def _require_checks(self, job: Job, parties: set[bytes], what: str) -> None:
+    def _require_checks(self, job: LoggedTask, parties: set[bytes], what: str) -> None:
         count = len({job.round.executor, *parties}.intersection(self.fold.members))
         if count < max(2, self.fold.faults + 1):
             raise Breach(SECRET, f"{what} with the checks of {count} members")
 
-    def _check_sample(self, fact: SampleOpened, job: Job, checks: _Checks) -> None:
+    def _check_sample(self, fact: SampleOpened, job: LoggedTask, checks: _Checks) -> None:
         committee = self.world.committee
         who = [fact.task, fact.round, fact.party]
         root = self._roots[fact.party, fact.salt]
@@ -167,7 +167,7 @@ class PackReferee(Referee):
             )
         )
 
-    def _check_verdict(self, fact: SpotChecked, job: Job, checks: _Checks) -> None:
+    def _check_verdict(self, fact: SpotChecked, job: LoggedTask, checks: _Checks) -> None:
         """Check a spot check's outcome: work out the fine of each party with a wrong leaf for a
         disputed item, and require that the other checkers are paid for their runs.
         """

@@ -38,10 +38,10 @@ from devnet.sim.market.parties.party import OUTPUT_BYTES
 from devnet.sim.market.parties.plan import SIZES, Errand, MarketPlan, draw_traders
 from devnet.sim.market.purse import compute_gain
 from devnet.sim.market.referee.blame import UNFINED
-from devnet.sim.market.referee.fold import Breach, Job
+from devnet.sim.market.referee.fold import Breach, LoggedTask
 from devnet.sim.market.world import MarketWorld
 from protocols.agents import spot
-from protocols.agents.findings import Failure, Output
+from protocols.agents.findings import HeldOutput, RunFailure
 from protocols.agents.strategies import Costs
 from protocols.ledger.checking.tolerance import list_dissents
 from protocols.ledger.duties import Duty
@@ -79,26 +79,26 @@ class _Party(PackParty):
         self.world.meanings[leaf] = meaning
         return leaf
 
-    def get_result(self, task: Task) -> tuple[Output, tuple[bytes, ...]]:
+    def get_result(self, task: Task) -> tuple[HeldOutput, tuple[bytes, ...]]:
         leaves = tuple(self.run(task, number) for number in range(task.items))
         if task.items == 1:
-            return Output(leaves[0][-32:], OUTPUT_BYTES), leaves
+            return HeldOutput(leaves[0][-32:], OUTPUT_BYTES), leaves
         root = compute_root(leaves)
-        return Output(root, OUTPUT_BYTES, PackRoot(root, 0)), leaves
+        return HeldOutput(root, OUTPUT_BYTES, PackRoot(root, 0)), leaves
 
     def answer(self, world: MarketWorld, duty: Duty) -> int | None:
         return None  # the real planner answers, from `find_samples`
 
     def find_samples(
         self, world: MarketWorld, duties: Sequence[Duty]
-    ) -> Mapping[spot.RunName, spot.Sample | Failure]:
+    ) -> Mapping[spot.RunName, spot.SpotSample | RunFailure]:
         found = {}
         for duty in (each for each in duties if each.kind in ("sample", "open_sample", "accept")):
             task = world.state.books.tasks[duty.task]
             found[spot.make_run_key(task)] = self._check(task, duty)
         return found
 
-    def _check(self, task: Task, duty: Duty) -> spot.Sample:
+    def _check(self, task: Task, duty: Duty) -> spot.SpotSample:
         numbers = self.planner.list_sampled(self.world.state, duty)
         if (name := spot.make_run_key(task)) not in self._samples:
             self._samples[name] = tuple(self.run(task, number) for number in numbers)
@@ -108,20 +108,20 @@ class _Party(PackParty):
         executor = self.world.by_key[task.executor or b""]
         assert isinstance(executor, _Party)
         if not task.holders:
-            return spot.Sample(leaves)
+            return spot.SpotSample(leaves)
         claimed = executor.get_result(task)[1]
         if duty.kind == "accept":
             refused = (
                 x for x in list_pending_checks(task) if self.say_differs(x.found, claimed[x.item])
             )
-            return spot.Sample((), refused=tuple(sorted(each.party for each in refused)))
+            return spot.SpotSample((), refused=tuple(sorted(each.party for each in refused)))
         if not numbers:
-            return spot.Sample(leaves, claimed, spot.Finding())
+            return spot.SpotSample(leaves, claimed, spot.SpotFinding())
         differing = [at for at, n in enumerate(numbers) if self.say_differs(leaves[at], claimed[n])]
         at = spot.choose_item_to_prove(task, self.planner.derive_spot_salt(task), differing)
         others = (x for x in list_dissents(task) if x.item == numbers[at] and differing)
         near = next((x.party for x in others if not self.say_differs(x.found, leaves[at])), None)
-        return spot.Sample(leaves, claimed, spot.Finding(tuple(differing), at, 1, near))
+        return spot.SpotSample(leaves, claimed, spot.SpotFinding(tuple(differing), at, 1, near))
 
 
 class _LazyChecker(_Party):
@@ -230,7 +230,7 @@ class _Referee(PackReferee):
     def _is_honest(self, key: bytes | None) -> bool:
         return self.world.by_key[key or b""].is_honest
 
-    def _check_fees_paid(self, fact: SpotChecked, job: Job, runs: Counter[bytes]) -> None:
+    def _check_fees_paid(self, fact: SpotChecked, job: LoggedTask, runs: Counter[bytes]) -> None:
         paid: Counter[bytes] = Counter()
         for move in fact.moves:
             paid[move.target] += move.amount
@@ -243,7 +243,7 @@ class _Referee(PackReferee):
                 raise Breach(_PAID, f"{party.name} gets {paid[key]} for junk")
 
     def _check_outcome(
-        self, fact: Accepted | NotReproduced, job: Job, runs: Counter[bytes]
+        self, fact: Accepted | NotReproduced, job: LoggedTask, runs: Counter[bytes]
     ) -> None:
         is_tossed = isinstance(self.world.by_key[job.requester], _TossingBuyer)
         is_wrong = is_tossed or not self._is_honest(job.round.executor)

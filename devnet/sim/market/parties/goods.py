@@ -29,7 +29,7 @@ from protocols.ledger.operations.auctions import (
 from protocols.ledger.operations.operation import AnyBody, Operation
 
 if TYPE_CHECKING:
-    from devnet.sim.market.parties.party import Party
+    from devnet.sim.market.parties.party import MarketParty
     from devnet.sim.market.world import MarketWorld
 
 KINDS: tuple[AuctionKind, ...] = (
@@ -55,7 +55,7 @@ SHADE_PPM = 800_000
 Priced = tuple[BundleBid, ...]
 
 
-class Sale(msgspec.Struct, frozen=True):
+class PlannedAuction(msgspec.Struct, frozen=True):
     """A planned auction, which the party named `seller` opens at `at_ms`. That party sells if
     `direction` is "forward", and buys if it is "reverse". If `is_delivered`, the lots must be
     delivered before payment.
@@ -80,14 +80,14 @@ def draw_sales(
     kinds: tuple[AuctionKind, ...] = KINDS,
     *,
     is_delivered: bool | None = None,
-) -> tuple[Sale, ...]:
+) -> tuple[PlannedAuction, ...]:
     """Draw `count` random auctions. If `is_delivered` is None, a random part of them has
     deliveries."""
     sales = []
     for number in range(count):
         kind = rng.choice(kinds)
         sales.append(
-            Sale(
+            PlannedAuction(
                 rng.choice(sellers),
                 rng.randint(0, spread_ms),
                 kind,
@@ -151,7 +151,7 @@ def shade(terms: AuctionTerms, value: int) -> int:
     return value * PPM // SHADE_PPM
 
 
-def offer_honestly(party: Party, view: AuctionView) -> Priced:
+def offer_honestly(party: MarketParty, view: AuctionView) -> Priced:
     """An honest party's bids for its bundles: the most it would pay, or in a reverse auction the
     least it would take. Bids that the auction's limits do not allow are left out.
     """
@@ -169,7 +169,7 @@ def offer_honestly(party: Party, view: AuctionView) -> Priced:
 # --- selling -------------------------------------------------------------------------------------
 
 
-def make_terms(sale: Sale, scale: int, bidders: tuple[bytes, ...]) -> AuctionTerms:
+def make_terms(sale: PlannedAuction, scale: int, bidders: tuple[bytes, ...]) -> AuctionTerms:
     is_english = sale.kind == "english"
     is_dutch = sale.kind == "dutch"
     is_forward = sale.direction == "forward"
@@ -197,7 +197,7 @@ def make_terms(sale: Sale, scale: int, bidders: tuple[bytes, ...]) -> AuctionTer
     )
 
 
-def open_sales(party: Party, world: MarketWorld) -> list[AnyBody]:
+def open_sales(party: MarketParty, world: MarketWorld) -> list[AnyBody]:
     """The operations that open the party's auctions whose time has come."""
     bodies: list[AnyBody] = []
     while party.sales and party.sales[0].at_ms + world.start_ms <= world.now_ms:
@@ -208,7 +208,7 @@ def open_sales(party: Party, world: MarketWorld) -> list[AnyBody]:
     return bodies
 
 
-def plan_handovers(party: Party, world: MarketWorld) -> list[AnyBody]:
+def plan_handovers(party: MarketParty, world: MarketWorld) -> list[AnyBody]:
     """The party's due deliveries as a seller, and its responses to deliveries as a payer."""
     said = {
         (type(op.body).__name__, op.body.auction, op.body.winner)
@@ -237,7 +237,7 @@ def plan_handovers(party: Party, world: MarketWorld) -> list[AnyBody]:
 # --- bidding -------------------------------------------------------------------------------------
 
 
-def plan_bids(party: Party, world: MarketWorld) -> list[AnyBody]:
+def plan_bids(party: MarketParty, world: MarketWorld) -> list[AnyBody]:
     """The bids, reveals and acceptances that an honest bidder sends now, in all auctions."""
     bodies: list[AnyBody] = []
     said = {_key(op) for op in party.pending}
@@ -253,7 +253,7 @@ def _key(operation: Operation) -> tuple[str, bytes]:
     return type(body).__name__, getattr(body, "auction", b"")
 
 
-def _plan_bid(party: Party, world: MarketWorld, view: AuctionView) -> AnyBody | None:
+def _plan_bid(party: MarketParty, world: MarketWorld, view: AuctionView) -> AnyBody | None:
     match view.stage:
         case "auction_commit" if party.key not in view.bidders and not view.overdue:
             if view.terms.bidders and party.key not in view.terms.bidders:
@@ -275,7 +275,7 @@ def _plan_bid(party: Party, world: MarketWorld, view: AuctionView) -> AnyBody | 
     return None
 
 
-def _plan_open_bid(party: Party, world: MarketWorld, view: AuctionView) -> AnyBody | None:
+def _plan_open_bid(party: MarketParty, world: MarketWorld, view: AuctionView) -> AnyBody | None:
     """The next bid in an English auction. It is 6 % better than necessary, because bidders' weights
     and other bids in the same batch may change the minimum."""
     priced = party.offer(view)
@@ -293,7 +293,7 @@ def _plan_open_bid(party: Party, world: MarketWorld, view: AuctionView) -> AnyBo
     return None
 
 
-def _plan_acceptance(party: Party, world: MarketWorld, view: AuctionView) -> AnyBody | None:
+def _plan_acceptance(party: MarketParty, world: MarketWorld, view: AuctionView) -> AnyBody | None:
     """Accept a Dutch auction's price once it is as good as the party's own bid; until then,
     schedule a wake-up for that time."""
     if (view.auction, party.name) not in world.takes:
@@ -310,14 +310,14 @@ def _plan_acceptance(party: Party, world: MarketWorld, view: AuctionView) -> Any
     return None
 
 
-def _find_take(party: Party, world: MarketWorld, view: AuctionView) -> int | None:
+def _find_take(party: MarketParty, world: MarketWorld, view: AuctionView) -> int | None:
     if not party.offer(view):
         return None
     times = range(view.opened_ms, view.stage_deadline_ms, DUTCH_STEP_MS)
     return next((at_ms for at_ms in times if _is_good(party, world, view, at_ms)), None)
 
 
-def _is_good(party: Party, world: MarketWorld, view: AuctionView, at_ms: int) -> bool:
+def _is_good(party: MarketParty, world: MarketWorld, view: AuctionView, at_ms: int) -> bool:
     wanted = party.offer(view)
     price = world.state.quote(view.auction, party.key, at_ms)
     if price is None or not wanted:
@@ -327,11 +327,13 @@ def _is_good(party: Party, world: MarketWorld, view: AuctionView, at_ms: int) ->
     return price >= wanted[0].price
 
 
-def compute_salt(party: Party, view: AuctionView) -> bytes:
+def compute_salt(party: MarketParty, view: AuctionView) -> bytes:
     return hashlib.sha256(party.secret + view.auction).digest()
 
 
-def compute_seal(party: Party, world: MarketWorld, view: AuctionView, priced: Priced) -> bytes:
+def compute_seal(
+    party: MarketParty, world: MarketWorld, view: AuctionView, priced: Priced
+) -> bytes:
     committee = world.committee
     return compute_auction_commitment(
         committee.network,

@@ -9,12 +9,12 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Literal
 
-from protocols.agents.findings import Failure
-from protocols.agents.workload import Load
+from protocols.agents.findings import RunFailure
+from protocols.agents.workload import CapabilityLoad
 
 RUNS_KEPT = 16
 """How many recent run times a seller remembers for each capability (task type), as a node does."""
-OUT_OF_TIME = Failure("deadline")
+OUT_OF_TIME = RunFailure("deadline")
 """The failure that a seller reports for a run that would miss its deadline."""
 
 RunKey = tuple[str, bytes, int]
@@ -23,7 +23,7 @@ Ending = Literal["done", "late"]
 
 
 @dataclass(slots=True)
-class Run:
+class SimulatedRun:
     """A run that takes `run_ms` once it has a worker process, and is given up at `give_up_ms`.
 
     `pay` is called when the run begins, to charge its cost to the seller. Only `timed` runs count
@@ -44,20 +44,20 @@ class Run:
         return min(self.began_ms + self.run_ms, self.give_up_ms)
 
 
-class Machine:
+class SellerQueue:
     """A seller's queue: runs begin in the order of their addition, as worker processes become
     free."""
 
     def __init__(self, workers: int) -> None:
         self.workers = workers
-        self.runs: dict[RunKey, Run] = {}
+        self.runs: dict[RunKey, SimulatedRun] = {}
         self.ended: dict[RunKey, Ending] = {}
         self.times_ms: dict[bytes, deque[int]] = {}
         """The measured run times, by capability."""
         self.shortest_ms: dict[bytes, int] = {}
         """The shortest of all runs so far, by capability."""
 
-    def add(self, key: RunKey, run: Run, now_ms: int) -> None:
+    def add(self, key: RunKey, run: SimulatedRun, now_ms: int) -> None:
         self.runs[key] = run
         self._fill(now_ms)
 
@@ -87,17 +87,17 @@ class Machine:
         """The time at which the next run ends; None if there are no runs."""
         return min((run.end_ms for run in self.runs.values()), default=None)
 
-    def get_load(self, capability: bytes, now_ms: int) -> Load:
+    def get_load(self, capability: bytes, now_ms: int) -> CapabilityLoad:
         """The seller's current load, as a node would report it to its bidding code. The backlog is
         estimated from the times of past runs.
         """
         backlog_ms = 0
         for run in self.runs.values():
             spent_ms = 0 if run.began_ms is None else now_ms - run.began_ms
-            mean_ms = Load(1, tuple(self.times_ms.get(run.capability, ()))).mean_ms
+            mean_ms = CapabilityLoad(1, tuple(self.times_ms.get(run.capability, ()))).mean_ms
             backlog_ms += mean_ms - spent_ms if spent_ms < mean_ms else spent_ms
         times_ms = tuple(self.times_ms.get(capability, ()))
-        return Load(self.workers, times_ms, len(self.runs), backlog_ms)
+        return CapabilityLoad(self.workers, times_ms, len(self.runs), backlog_ms)
 
     def _fill(self, now_ms: int) -> None:
         idle = self.workers - sum(run.began_ms is not None for run in self.runs.values())

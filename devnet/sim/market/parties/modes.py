@@ -16,7 +16,7 @@ from crdt.facts import TaskTerms, Verification
 from devnet.sim.market.parties import voting
 from devnet.sim.market.parties.machine import OUT_OF_TIME
 from devnet.sim.market.parties.plan import JUDGING_SHARE, SEATS, Errand, make_input
-from protocols.agents.findings import Failure, Findings, Outcomes, Output
+from protocols.agents.findings import Findings, HeldOutput, Outcomes, RunFailure
 from protocols.agents.strategies import Cost
 from protocols.genesis import PPM
 from protocols.ledger.duties import Duty
@@ -24,10 +24,10 @@ from protocols.ledger.eligibility import list_eligible, select_able
 from protocols.ledger.operations.operation import AnyBody, Operation
 from protocols.ledger.operations.tasks import AcceptWork
 from protocols.tasks.leases import choose_terms
-from protocols.tasks.quotes import Seller, Supply, add_check_fee
+from protocols.tasks.quotes import QuotedSeller, SellerSupply, add_check_fee
 
 if TYPE_CHECKING:
-    from devnet.sim.market.parties.party import Party
+    from devnet.sim.market.parties.party import MarketParty
     from devnet.sim.market.world import MarketWorld
 
 ACCEPT_MS = 20_000
@@ -54,7 +54,7 @@ def make_terms(
     return TaskTerms(audit_ppm=audit_ppm)
 
 
-def choose_errand_terms(party: Party, errand: Errand, capability: bytes) -> TaskTerms:
+def choose_errand_terms(party: MarketParty, errand: Errand, capability: bytes) -> TaskTerms:
     """The terms with which the buyer opens the errand's task, under the current rules.
 
     In a plain world (a market without queues) they are fixed. In other worlds a node's real code
@@ -74,22 +74,22 @@ def choose_errand_terms(party: Party, errand: Errand, capability: bytes) -> Task
     blob = make_input(errand.number)
     eligible = list_eligible(state.books, capability, party.key, errand.mode)
     sellers = [
-        Seller(key, state.committee.is_member(key), Cost(trader.compute_cost(blob)))
+        QuotedSeller(key, state.committee.is_member(key), Cost(trader.compute_cost(blob)))
         for key in select_able(state.books, eligible, capability, replace(terms, items=UNSET))
         if (trader := party.world.by_key[key].trader) is not None
     ]
     terms = replace(terms, lease_ms=errand.lease_ms, heartbeat_ms=errand.heartbeat_ms)
-    terms = add_check_fee(state, Supply(sellers), 0, terms)
+    terms = add_check_fee(state, SellerSupply(sellers), 0, terms)
     return choose_terms(state.parameters, state.committee.semantics, terms, plan.duration_ms)
 
 
 def make_findings(
-    party: Party, world: MarketWorld, duties: Sequence[Duty], outcomes: Outcomes
+    party: MarketParty, world: MarketWorld, duties: Sequence[Duty], outcomes: Outcomes
 ) -> Findings:
     """Collect the inputs that the party's planner (the real code that chooses its operations) needs
     besides the outcomes of runs: scores, receipts, heartbeats, votes, loads and samples.
     """
-    scores: dict[tuple[bytes, int], int | Failure] = {}
+    scores: dict[tuple[bytes, int], int | RunFailure] = {}
     receipts: dict[bytes, tuple[bytes, ...]] = {}
     beats: dict[bytes, int] = {}
     for duty in duties:
@@ -100,7 +100,7 @@ def make_findings(
                 scores[duty.task, duty.round] = party.judge(world, duty) if is_done else OUT_OF_TIME
         elif duty.kind == "deliver":
             outcome = outcomes.get(duty.task)
-            if isinstance(outcome, Output):
+            if isinstance(outcome, HeldOutput):
                 receipts[duty.task] = party.gather_receipts(world, duty, outcome)
         elif duty.kind == "beat" and _is_beat_due(party, world, duty):
             beats[duty.task] = 0
@@ -110,7 +110,7 @@ def make_findings(
     return Findings(scores, receipts, beats, answers=answers, loads=loads, samples=samples)
 
 
-def _is_beat_due(party: Party, world: MarketWorld, duty: Duty) -> bool:
+def _is_beat_due(party: MarketParty, world: MarketWorld, duty: Duty) -> bool:
     """Whether the party sends a heartbeat now. As in a node, one is due half an interval after the
     last.
     """
@@ -123,7 +123,7 @@ def _is_beat_due(party: Party, world: MarketWorld, duty: Duty) -> bool:
 
 
 def plan_answers(
-    party: Party, world: MarketWorld, duties: Sequence[Duty], pending: Sequence[Operation]
+    party: MarketParty, world: MarketWorld, duties: Sequence[Duty], pending: Sequence[Operation]
 ) -> list[AnyBody]:
     """As a buyer, make the operations that say how much the party pays for each
     delivered result.

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import Needs, Resources
 from crdt.facts.tasks import FileRef
-from devnet.sim.market.parties.plan import Errand, MarketPlan, Trader, make_key
+from devnet.sim.market.parties.plan import Errand, MarketPlan, PlannedSeller, make_key
 
 _GB = 10**9
 _SHARED = FileRef(hashlib.sha256(b"market file").digest(), 500 * 10**6)
@@ -28,7 +28,7 @@ def add_needs(plan: MarketPlan) -> MarketPlan:
     return replace(plan, traders=traders, errands=errands)
 
 
-def _equip(rng: random.Random, plan: MarketPlan, trader: Trader) -> Trader:
+def _equip(rng: random.Random, plan: MarketPlan, trader: PlannedSeller) -> PlannedSeller:
     memory = rng.choice((4, 8, 8, 16, 16, 16)) * _GB
     resources = Resources(memory, memory, trader.workers, rng.randrange(4))
     is_choosy = not rng.randrange(8)

@@ -1,4 +1,4 @@
-"""`Party`, an honest account in a simulated market (a world).
+"""`MarketParty`, an honest account in a simulated market (a world).
 
 A party has a node's real planner, simulated worker processes, and errands: the tasks that it wants
 to buy. A duty is an action that a task awaits from a party; the planner turns duties into
@@ -17,24 +17,24 @@ from typing import TYPE_CHECKING, get_args
 from crdt.facts import OfferedCapability, OfferedQuote, Verification
 from crdt.facts.auctions import Direction
 from devnet.sim.market.parties import goods, modes, tuning, voting
-from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending, Machine, Run, RunKey
+from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending, RunKey, SellerQueue, SimulatedRun
 from devnet.sim.market.parties.plan import (
     JUDGING_SHARE,
     WORKERS_PLAIN,
     Errand,
     MarketPlan,
-    Trader,
+    PlannedSeller,
     make_key,
 )
 from devnet.sim.market.parties.plan import make_input as make_input
 from identity import cbor
 from identity.errors import InvalidSchema
-from protocols.agents.findings import Failure, Outcome, Output, Rejection
+from protocols.agents.findings import HeldOutput, InputRejection, Outcome, RunFailure
 from protocols.agents.plan import Planner
 from protocols.agents.plan_offer import plan_offer
-from protocols.agents.spot import RunName, Sample
+from protocols.agents.spot import RunName, SpotSample
 from protocols.agents.strategies import STRATEGIES, Cost, Costs
-from protocols.agents.workload import Load
+from protocols.agents.workload import CapabilityLoad
 from protocols.genesis import PPM
 from protocols.ledger.auction_model import AuctionView
 from protocols.ledger.duties import Duty
@@ -68,7 +68,7 @@ OFFER = tuple(CAPABILITIES.values())
 OUTPUT_BYTES = 64
 RETRY_MS = 2_000
 """An errand that could not be opened is retried after this time."""
-REJECTION = Rejection("KeyError")
+REJECTION = InputRejection("KeyError")
 """The rejection that every simulated machine reports for bad input."""
 REPORT_MS = 1_000
 """A node gives up a run this long before the result is due, to report the failure in time. If a
@@ -76,9 +76,9 @@ quarter of the remaining time is less, it uses that.
 """
 
 
-def make_output(blob: bytes) -> Output:
+def make_output(blob: bytes) -> HeldOutput:
     """The output of an honest run."""
-    return Output(hashlib.sha256(b"market output" + blob).digest(), OUTPUT_BYTES)
+    return HeldOutput(hashlib.sha256(b"market output" + blob).digest(), OUTPUT_BYTES)
 
 
 def check_receipt(data: bytes) -> tuple[bytes, StorageReceipt]:
@@ -114,7 +114,7 @@ class PartyPlanner(Planner):
             yield price
 
 
-class Party:
+class MarketParty:
     """The honest owner of an account. Cheats are subclasses that override some of its methods."""
 
     is_honest = True
@@ -122,7 +122,7 @@ class Party:
     minds_load = True
     """Whether the party bids only for tasks that its worker processes can finish in time."""
 
-    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: PlannedSeller | None) -> None:
         plan: MarketPlan = world.plan
         self.world = world
         self.name = name
@@ -152,7 +152,7 @@ class Party:
         self.opened: dict[bytes, Errand] = {}
         """The errands that the party has opened, by input."""
         self.pending: list[Operation] = []
-        self.machine = Machine(trader.workers if trader else WORKERS_PLAIN)
+        self.machine = SellerQueue(trader.workers if trader else WORKERS_PLAIN)
         self.worked: set[bytes] = set()
         """The tasks that the party has run already. If one is auctioned again, it needs
         no new run.
@@ -186,7 +186,7 @@ class Party:
         """The prices that the party advertises. A seller that bids its costs advertises the cost of
         its most expensive run; all other parties advertise none.
         """
-        if self.trader is None or type(self).price is not Party.price:
+        if self.trader is None or type(self).price is not MarketParty.price:
             return []
         # In this attack's control run, budgets are below the dearest run's cost, so an advertised
         # price would keep the seller from being invited.
@@ -208,7 +208,7 @@ class Party:
         """
         flaw = world.errands[duty.input].flaw
         if flaw is not None:
-            return REJECTION if flaw == "rejected" else Failure("memory")
+            return REJECTION if flaw == "rejected" else RunFailure("memory")
         is_exact = duty.capability == CAPABILITIES["exact"].id
         if is_exact and self.drifts_on(duty.input):
             return make_output(duty.input + self.key)
@@ -216,7 +216,7 @@ class Party:
 
     def find_samples(
         self, world: MarketWorld, duties: Sequence[Duty]
-    ) -> Mapping[RunName, Sample | Failure]:
+    ) -> Mapping[RunName, SpotSample | RunFailure]:
         """The party's results for spot checks. Only subclasses for tasks with many
         inputs have any.
         """
@@ -307,11 +307,13 @@ class Party:
         """Whether the party reveals its committed bid in a general auction."""
         return True
 
-    def list_holders(self, world: MarketWorld, output: Output) -> list[bytes]:
+    def list_holders(self, world: MarketWorld, output: HeldOutput) -> list[bytes]:
         """The members to which the party has sent its output, and which therefore store it."""
         return list(world.state.committee.members[: world.state.committee.f + 1])
 
-    def gather_receipts(self, world: MarketWorld, duty: Duty, output: Output) -> tuple[bytes, ...]:
+    def gather_receipts(
+        self, world: MarketWorld, duty: Duty, output: HeldOutput
+    ) -> tuple[bytes, ...]:
         return world.make_receipts(self.list_holders(world, output), output.digest)
 
     # --- acting ------------------------------------------------------------------------------
@@ -449,7 +451,9 @@ class Party:
             left_ms = max(0, due_ms - max(world.now_ms, world.state.time_ms))
             give_up_ms = world.now_ms + left_ms - min(REPORT_MS, left_ms // 4)
             timed = duty.kind != "judge" and world.errands[duty.input].flaw is None
-            machine.add(key, Run(duty.capability, run_ms, give_up_ms, pay, timed), world.now_ms)
+            machine.add(
+                key, SimulatedRun(duty.capability, run_ms, give_up_ms, pay, timed), world.now_ms
+            )
             machine.advance(world.now_ms)
         world.wake(machine.get_next_ms() or 0, self)
         return machine.ended.get(key)
@@ -468,7 +472,7 @@ class Party:
         else:
             self.runs_spent += cost
 
-    def get_loads(self, world: MarketWorld, duties: Sequence[Duty]) -> dict[bytes, Load]:
+    def get_loads(self, world: MarketWorld, duties: Sequence[Duty]) -> dict[bytes, CapabilityLoad]:
         """The party's load for each capability (task type) for which it is asked to bid."""
         asked = {duty.capability for duty in duties if duty.kind == "bid" and self.minds_load}
         return {id_: self.machine.get_load(id_, world.now_ms) for id_ in asked}

@@ -19,7 +19,7 @@ from crdt.facts import Verification
 from crdt.facts.amendments import Amendment
 from crdt.facts.resources import Needs, Resources
 from crdt.facts.tasks import FileRef
-from devnet.sim.market.parties.goods import Sale
+from devnet.sim.market.parties.goods import PlannedAuction
 from devnet.sim.market.parties.tuning import Tuning
 from identity import keys
 from protocols.genesis import Allotment, Genesis, Member, Parameters
@@ -92,7 +92,7 @@ class Errand(msgspec.Struct, frozen=True):
     tolerance: int | None = None
 
 
-class Trader(msgspec.Struct, frozen=True):
+class PlannedSeller(msgspec.Struct, frozen=True):
     """A seller: the real cost of its most expensive run, the duration of a run, and its latency."""
 
     name: str
@@ -138,11 +138,11 @@ class MarketPlan(msgspec.Struct, frozen=True):
     seed: int
     n: int
     scale: int
-    traders: tuple[Trader, ...]
+    traders: tuple[PlannedSeller, ...]
     requesters: tuple[str, ...]
     spares: tuple[str, ...]
     errands: tuple[Errand, ...]
-    sales: tuple[Sale, ...]
+    sales: tuple[PlannedAuction, ...]
     tunings: tuple[Tuning, ...]
     cheats: tuple[tuple[str, str], ...]
     leaders: tuple[tuple[str, str], ...]
@@ -213,10 +213,10 @@ def make_genesis(
 
 def draw_traders(
     rng: random.Random, n: int, strangers: int, dearest: int, think_ms_max: int
-) -> tuple[Trader, ...]:
+) -> tuple[PlannedSeller, ...]:
     names = [f"m{i}" for i in range(n)] + [f"s{i}" for i in range(strangers)]
     return tuple(
-        Trader(
+        PlannedSeller(
             name=name,
             cost_max=rng.randint(dearest // 2, dearest),
             work_ms=rng.randint(200, 5_000),
@@ -227,7 +227,7 @@ def draw_traders(
     )
 
 
-class Extras(msgspec.Struct, frozen=True):
+class ErrandOptions(msgspec.Struct, frozen=True):
     """Optional features of errands. One in `pool_one_in` groups of errands has a bonus pool for its
     best sellers. In one in `audit_one_in` groups, each result is checked only with a probability
     from `audits_ppm`. A value of 0 means never.
@@ -245,7 +245,7 @@ def draw_errands(
     rules: Parameters,
     scale: int,
     modes: tuple[Verification, ...],
-    extras: Extras,
+    extras: ErrandOptions,
 ) -> tuple[Errand, ...]:
     """Draw at least `count` errands on which their buyers cannot lose: the value of each result
     covers the budget, the bonus, its part of a pool and every fee that may be due."""

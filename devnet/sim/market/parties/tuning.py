@@ -24,7 +24,7 @@ from protocols.ledger.operations.variables import (
 )
 
 if TYPE_CHECKING:
-    from devnet.sim.market.parties.party import Party
+    from devnet.sim.market.parties.party import MarketParty
     from devnet.sim.market.world import MarketWorld
 
 POOL = 4_000
@@ -88,20 +88,20 @@ def compute_objective(variable: bytes, round_: int, value: int) -> int:
     return WRONG_PPM
 
 
-def measure(party: Party, variable: Variable) -> int:
+def measure(party: MarketParty, variable: Variable) -> int:
     """An honest member's report: how far the objective is reached, with a little noise."""
     seen = hashlib.sha256(party.secret + variable.id + bytes([variable.round])).digest()
     noise = int.from_bytes(seen[:4]) % (2 * NOISE_PPM + 1) - NOISE_PPM
     return compute_objective(variable.id, variable.round, variable.value) + noise
 
 
-def compute_search_cost(party: Party, variable: bytes) -> int:
+def compute_search_cost(party: MarketParty, variable: bytes) -> int:
     """The party's cost of finding the variable's right value: 100 to 300, times the scale."""
     dice = hashlib.sha256(party.key + variable).digest()
     return party.scale * 100 + int.from_bytes(dice[:4]) % (200 * party.scale)
 
 
-def appraise_right(party: Party, variable: Variable) -> int:
+def appraise_right(party: MarketParty, variable: Variable) -> int:
     """The value to the party of the right to set a variable: the least that an honest holder earns.
 
     It is 0 for a member. A holder may not report on its own term, so too few members might be left
@@ -113,7 +113,7 @@ def appraise_right(party: Party, variable: Variable) -> int:
     return reward * (RIGHT_PPM - NOISE_PPM) // PPM - compute_search_cost(party, variable.id)
 
 
-def open_variables(party: Party, world: MarketWorld) -> list[AnyBody]:
+def open_variables(party: MarketParty, world: MarketWorld) -> list[AnyBody]:
     """The operations that open the party's variables whose time has come."""
     bodies: list[AnyBody] = []
     while party.tunings and party.tunings[0].at_ms + world.start_ms <= world.now_ms:
@@ -121,7 +121,7 @@ def open_variables(party: Party, world: MarketWorld) -> list[AnyBody]:
     return bodies
 
 
-def plan_terms(party: Party, world: MarketWorld) -> list[AnyBody]:
+def plan_terms(party: MarketParty, world: MarketWorld) -> list[AnyBody]:
     """The party's due operations: setting values as a holder, and reporting as a member."""
     said = {
         (type(op.body).__name__, op.body.variable)
@@ -137,7 +137,7 @@ def plan_terms(party: Party, world: MarketWorld) -> list[AnyBody]:
 
 
 def _plan_one(
-    party: Party, world: MarketWorld, variable: Variable
+    party: MarketParty, world: MarketWorld, variable: Variable
 ) -> SetVariable | CommitReport | RevealReport | None:
     here = (variable.id, variable.round)
     mine = next((each for each in variable.reports if each.member == party.key), None)
@@ -155,11 +155,11 @@ def _plan_one(
     return None
 
 
-def _compute_salt(party: Party, variable: Variable) -> bytes:
+def _compute_salt(party: MarketParty, variable: Variable) -> bytes:
     return hashlib.sha256(party.secret + variable.id + bytes([variable.round])).digest()
 
 
-def _compute_seal(party: Party, world: MarketWorld, variable: Variable) -> bytes:
+def _compute_seal(party: MarketParty, world: MarketWorld, variable: Variable) -> bytes:
     committee = world.committee
     return compute_report_commitment(
         committee.network,

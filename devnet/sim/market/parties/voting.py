@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 
 from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending
-from protocols.agents.findings import Failure
+from protocols.agents.findings import RunFailure
 from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody, Operation
 from protocols.tasks.asking import plan_asking
 
 if TYPE_CHECKING:
-    from devnet.sim.market.parties.party import Party
+    from devnet.sim.market.parties.party import MarketParty
     from devnet.sim.market.world import MarketWorld
 
 TERMS = VoteTerms(AnswerForm("choice", ("a", "b", "c", "d")), 12)
@@ -33,7 +33,7 @@ def make_truth(blob: bytes) -> bytes:
     return bytes(max(0, number % 8 - 4) for number in dice)
 
 
-def answer_honestly(party: Party, duty: Duty) -> bytes:
+def answer_honestly(party: MarketParty, duty: Duty) -> bytes:
     """The party's answers: the right ones, except for its own occasional mistakes."""
     luck = hashlib.sha256(party.key + duty.input).digest()
     options = len(TERMS.form.options)
@@ -49,7 +49,7 @@ def make_agree(me: bytes) -> Callable[[bytes], bytes]:
     return lambda other: hashlib.sha256(b"".join(sorted((me, other)))).digest()
 
 
-def look(party: Party, duty: Duty, share: int = 1) -> Ending | None:
+def look(party: MarketParty, duty: Duty, share: int = 1) -> Ending | None:
     """Queue a voter's or judge's run, which takes a full run's time divided by `share`; return how
     it ended, or None if it has not. In plain worlds (without queues) it ends at once."""
     world = party.world
@@ -60,12 +60,12 @@ def look(party: Party, duty: Duty, share: int = 1) -> Ending | None:
 
 
 def find_answers(
-    party: Party, world: MarketWorld, duties: Sequence[Duty]
-) -> dict[tuple[bytes, int], bytes | Failure]:
+    party: MarketParty, world: MarketWorld, duties: Sequence[Duty]
+) -> dict[tuple[bytes, int], bytes | RunFailure]:
     """The party's votes that are ready, by task and round. The cost of answering is charged to the
     party only once for each task.
     """
-    found: dict[tuple[bytes, int], bytes | Failure] = {}
+    found: dict[tuple[bytes, int], bytes | RunFailure] = {}
     for duty in duties:
         if duty.kind != "answer" or not party.planner.is_paid_enough(duty):
             continue
@@ -80,7 +80,7 @@ def find_answers(
 
 
 def plan_asking_more(
-    party: Party, world: MarketWorld, duties: Sequence[Duty], pending: Sequence[Operation]
+    party: MarketParty, world: MarketWorld, duties: Sequence[Duty], pending: Sequence[Operation]
 ) -> list[AnyBody]:
     """As a buyer, ask more sellers to vote on tasks whose outcome is still unclear."""
     if not any(duty.kind == "ask" for duty in duties):

@@ -19,14 +19,14 @@ from devnet.sim.market.parties.plan import (
     FEES_MAX,
     Errand,
     MarketPlan,
-    Trader,
+    PlannedSeller,
 )
 from protocols.genesis import PPM
 from protocols.ledger.named_rules import SINCE, get_rules
 from protocols.ledger.semantics import FIRST, SUPPORTED
 
 
-class Setting(msgspec.Struct, frozen=True):
+class RulesSetting(msgspec.Struct, frozen=True):
     """The version of the rules that a world begins with. If it `switches`, its members move to the
     newest version while tasks are under way."""
 
@@ -41,18 +41,18 @@ class Setting(msgspec.Struct, frozen=True):
 
 FORMER = SINCE.kept_by_tasks - 1
 BRAWLS = {
-    Setting(): 12,
-    Setting(FORMER + 1, switches=True): 2,
-    Setting(FORMER, switches=True): 2,
-    Setting(FORMER): 2,
-    Setting(FIRST, is_plain=True): 2,
+    RulesSetting(): 12,
+    RulesSetting(FORMER + 1, switches=True): 2,
+    RulesSetting(FORMER, switches=True): 2,
+    RulesSetting(FORMER): 2,
+    RulesSetting(FIRST, is_plain=True): 2,
 }
 """The settings that a brawl may have, each with its relative probability."""
 PAIRS = {
-    Setting(): 9,
-    Setting(is_plain=True): 8,
-    Setting(FORMER, is_plain=True): 1,
-    Setting(FIRST, is_plain=True): 2,
+    RulesSetting(): 9,
+    RulesSetting(is_plain=True): 8,
+    RulesSetting(FORMER, is_plain=True): 1,
+    RulesSetting(FIRST, is_plain=True): 2,
 }
 """The settings that a pair may have, each with its relative probability."""
 WORKERS = (1, 1, 1, 2, 4)
@@ -76,7 +76,7 @@ SWITCH_LEAD_MS = 3_000
 """Members consent to the newest rules at most this long after some errand is opened."""
 
 
-def add_workload(plan: MarketPlan, setting: Setting) -> MarketPlan:
+def add_workload(plan: MarketPlan, setting: RulesSetting) -> MarketPlan:
     """Return `plan`, which must be plain, with the setting's version of the rules. Unless the
     setting is plain too, also give its sellers few worker processes, and its errands random run
     times.
@@ -113,7 +113,7 @@ def _cover_sample(plan: MarketPlan, errand: Errand) -> Errand:
     return replace(errand, check_fee=fee, value=errand.value + plan.n * fee)
 
 
-def _add_drifter(rng: random.Random, plan: MarketPlan, traders: list[Trader]) -> None:
+def _add_drifter(rng: random.Random, plan: MarketPlan, traders: list[PlannedSeller]) -> None:
     cheats = dict(plan.cheats)
     if not rng.randrange(DRIFTERS_ONE_IN):
         index = rng.choice([i for i, each in enumerate(traders) if each.name not in cheats])

@@ -86,7 +86,7 @@ class Lots:
     tie-breaker."""
 
 
-class Sales:
+class AuctionReferee:
     """The part of the referee that checks general auctions. Its methods raise Breach on a
     violation.
     """

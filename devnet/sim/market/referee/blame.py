@@ -27,7 +27,7 @@ from crdt.facts import (
 )
 from crdt.subjects import TaskFact
 from devnet.sim.market.parties.party import REJECTION
-from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
+from devnet.sim.market.referee.fold import MILLION, Breach, LogFold, LoggedTask
 from identity import cbor
 from protocols.ledger.operations.operation import Offer, RevealWork
 
@@ -85,7 +85,7 @@ class Blame:
             if job.under_v5 and job.mode != "votes":
                 self._check_task_fact(fact, job)
 
-    def _check_task_fact(self, fact: TaskFact, job: Job) -> None:
+    def _check_task_fact(self, fact: TaskFact, job: LoggedTask) -> None:
         match fact:
             case Accepted():
                 self._list_due(job, (fact.output, fact.output_bytes))
@@ -121,7 +121,7 @@ class Blame:
         if any(job.rejection is not None for job in self.fold.jobs.values()):
             raise Breach("A2 recomputed", "a task goes on after its input was rejected")
 
-    def _check_rejection(self, fact: InputRejected, job: Job) -> None:
+    def _check_rejection(self, fact: InputRejected, job: LoggedTask) -> None:
         shown = self._shown.get((job.id, fact.round), {})
         result = make_rejection(fact.code)
         if any(shown.get(key) != result for key in fact.parties):
@@ -136,7 +136,7 @@ class Blame:
             raise Breach("V1 the result is right", "a false rejection was accepted")
         self._list_due(job, result)
 
-    def _list_due(self, job: Job, result: Result) -> None:
+    def _list_due(self, job: LoggedTask, result: Result) -> None:
         """Record the punishments that are due once `result` is the task's accepted result.
 
         Each party that revealed another result is fined. It is banned instead if it had a strike
@@ -152,7 +152,7 @@ class Blame:
             is_banned = is_repeated and other not in self._rejections
             self._due[job.id, party] = Slashed if is_banned else Outvoted
 
-    def _check_fine(self, fact: Outvoted, job: Job) -> None:
+    def _check_fine(self, fact: Outvoted, job: LoggedTask) -> None:
         party = fact.party
         round_ = job.round
         name = self._name(fact.party)
@@ -176,7 +176,7 @@ class Blame:
             raise Breach("A2 recomputed", f"a fine of {fact.fine}, {due} is right")
         self._expect_fines(fact, {party: due})
 
-    def _check_closed_bids(self, fact: Awarded, job: Job) -> None:
+    def _check_closed_bids(self, fact: Awarded, job: LoggedTask) -> None:
         """Check the fines of bidders that never revealed their bids. Fine and lost deposit together
         must equal the winning bid, or the minimum bond if that is less.
         """
@@ -186,7 +186,7 @@ class Blame:
         closed = [key for key, seal in round_.sealed.items() if seal and key not in round_.opened]
         self._expect_fines(fact, dict.fromkeys(closed, due))
 
-    def _check_unopened(self, fact: Settled, job: Job) -> None:
+    def _check_unopened(self, fact: Settled, job: LoggedTask) -> None:
         """Check the fine of a seller that does not reveal its result when it is picked for a check:
         the price, divided by the chance of being picked."""
         is_shown = fact.executor in self._shown.get((job.id, fact.round), {})

@@ -77,7 +77,7 @@ auction locks its winner's deposit as it ends.
 """
 PARTLY = (AuctionEnded, DeliveryEnded)
 """The facts that may release only a part of a deposit: an auction's seller has one part for each
-award. `auctions.Sales` checks the amounts.
+award. `auctions.AuctionReferee` checks the amounts.
 """
 
 
@@ -88,7 +88,7 @@ class Breach(Exception):
 
 
 @dataclass
-class Round:
+class TaskRound:
     """The referee's record of a task's current round, built from the log."""
 
     number: int = 0
@@ -112,7 +112,7 @@ class Round:
 
 
 @dataclass
-class Job:
+class LoggedTask:
     """An open task, according to the log."""
 
     id: bytes
@@ -124,7 +124,7 @@ class Job:
     mode: str = "exact"
     capability: bytes = b""
     audit_ppm: int = MILLION
-    round: Round = field(default_factory=Round)
+    round: TaskRound = field(default_factory=TaskRound)
     past: set[int] = field(default_factory=set)
     under_v5: bool = False
     """Whether it was opened under version 5 of the rules, or a later one."""
@@ -171,8 +171,8 @@ class LogFold:
         self.banned: set[bytes] = set()
         self.leaving: defaultdict[bytes, int] = defaultdict(int)
         self.active: defaultdict[bytes, int] = defaultdict(int)
-        self.jobs: dict[bytes, Job] = {}
-        self.done: dict[bytes, Job] = {}
+        self.jobs: dict[bytes, LoggedTask] = {}
+        self.done: dict[bytes, LoggedTask] = {}
         """Tasks that have ended."""
         self.inputs: dict[bytes, bytes] = {}
         self.ended: dict[bytes, str] = {}
@@ -355,7 +355,7 @@ class LogFold:
         terms = fact.terms
         under_v5 = self.semantics >= WORK_SINCE
         share = fact.budget * self.rules.verifier_fee_ppm // MILLION
-        self.jobs[fact.task] = Job(
+        self.jobs[fact.task] = LoggedTask(
             fact.task,
             fact.requester,
             fact.budget,
@@ -382,10 +382,10 @@ class LogFold:
             raise Breach("A2 recomputed", "a round that was there before")
         job.past.add(fact.round)
         weights = dict(zip(fact.bidders, fact.weights_ppm, strict=True))
-        job.round = Round(fact.round, weights, fact.deadline_ms)
+        job.round = TaskRound(fact.round, weights, fact.deadline_ms)
         job.round.caps = {key: self.compute_cap(key, job) for key in fact.bidders}
 
-    def compute_cap(self, key: bytes, job: Job) -> int:
+    def compute_cap(self, key: bytes, job: LoggedTask) -> int:
         """The most that the seller may bid for the task: the price that it advertises for such an
         input. It is the task's budget if the seller advertises none, or before version 5 of the
         rules.
@@ -489,7 +489,7 @@ class LogFold:
                     raise Breach("A5 escrow ends once", "somebody else's escrow")
                 job.escrow -= move.amount
 
-    def list_fitting(self, bond_min: int, job: Job) -> list[bytes]:
+    def list_fitting(self, bond_min: int, job: LoggedTask) -> list[bytes]:
         """The sellers that may run or check the task, sorted by key."""
         eligible = self.list_eligible(bond_min, job.requester, job.capability)
         return [key for key in eligible if self.needs.admits(key, job.id)]

@@ -35,7 +35,7 @@ the mean one part at a time.
 
 
 @dataclass
-class Stall:
+class MarketRecord:
     """The referee's record of one capability's market. `awards` holds the (time, price) of each
     award since the market opened or last reopened.
     """
@@ -51,7 +51,7 @@ class Stall:
 
 
 @dataclass
-class Pool:
+class BuyerEscrow:
     requester: bytes
     amount: int
     open: set[bytes]
@@ -65,8 +65,8 @@ class Halts:
     def __init__(self, world: MarketWorld, fold: LogFold) -> None:
         self.world = world
         self.fold = fold
-        self.stalls: defaultdict[bytes, Stall] = defaultdict(Stall)
-        self.pools: dict[bytes, Pool] = {}
+        self.stalls: defaultdict[bytes, MarketRecord] = defaultdict(MarketRecord)
+        self.pools: dict[bytes, BuyerEscrow] = {}
         self.is_first = world.plan.semantics == 1
         self._excellent: dict[bytes, bytes] = {}
         """By task, the seller whose result was graded excellent."""
@@ -82,7 +82,7 @@ class Halts:
                 until_ms = stall.halted_until_ms
                 if until_ms is None or self.world.state.time_ms < until_ms:
                     raise Breach("A2 recomputed", "reopened too early")
-                self.stalls[fact.capability] = Stall(price=stall.price)
+                self.stalls[fact.capability] = MarketRecord(price=stall.price)
             # An auction without bidders only serves to end a task whose budget is too low.
             case BiddingOpened() if fact.bidders:
                 if self.stalls[self.fold.jobs[fact.task].capability].halted_until_ms is not None:
@@ -91,7 +91,7 @@ class Halts:
                 self._check_price(fact)
             case PoolOpened():
                 self._expect(fact, fact.requester, fact.amount)
-                self.pools[fact.pool] = Pool(fact.requester, fact.amount, set(fact.tasks))
+                self.pools[fact.pool] = BuyerEscrow(fact.requester, fact.amount, set(fact.tasks))
             case PoolSplit():
                 self._check_split(fact)
             case Settled():

@@ -25,16 +25,16 @@ from crdt.facts import (
     Unsold,
 )
 from crdt.subjects import TaskFact
-from devnet.sim.market.leaders import SKEW_MS, Waiting
-from devnet.sim.market.referee.auctions import Sales
+from devnet.sim.market.leaders import SKEW_MS, WaitingOperation
+from devnet.sim.market.referee.auctions import AuctionReferee
 from devnet.sim.market.referee.blame import Blame
 from devnet.sim.market.referee.fees import Fees
 from devnet.sim.market.referee.fold import (
     MILLION,
     Breach,
-    Job,
     LogFold,
-    Round,
+    LoggedTask,
+    TaskRound,
     compute_weight,
     digest_of,
     list_flows,
@@ -42,9 +42,9 @@ from devnet.sim.market.referee.fold import (
 from devnet.sim.market.referee.markets import Halts
 from devnet.sim.market.referee.room import ROOM
 from devnet.sim.market.referee.rounds import Rounds
-from devnet.sim.market.referee.tasks import Results
-from devnet.sim.market.referee.variables import Terms
-from devnet.sim.market.referee.votes import Votes
+from devnet.sim.market.referee.tasks import ResultReferee
+from devnet.sim.market.referee.variables import VariableReferee
+from devnet.sim.market.referee.votes import VoteReferee
 from identity import cbor
 from protocols.ledger.operations.operation import CommitBids, CommitWork, RevealBids, RevealWork
 from protocols.ledger.state import EconomyState, OrderedOperation
@@ -57,7 +57,7 @@ RELOAD_POSITIONS = 16
 """The state is serialised and loaded again after every this many batches, to test that."""
 
 
-class Referee(Results):
+class MarketReferee(ResultReferee):
     """Checks one market. Call `hear` with each operation of an honest party, and `check_batch` with
     each executed batch."""
 
@@ -65,10 +65,10 @@ class Referee(Results):
         super().__init__(world, LogFold(world.state.parameters, world.plan.semantics))
         self.blame = Blame(world, self.fold, self._shown)
         self.rounds = Rounds(world, self.fold, self._failed)
-        self.sales = Sales(world, self.fold)
-        self.terms = Terms(world, self.fold, self.sales)
+        self.sales = AuctionReferee(world, self.fold)
+        self.terms = VariableReferee(world, self.fold, self.sales)
         self.halts = Halts(world, self.fold)
-        self.votes = Votes(world, self.fold)
+        self.votes = VoteReferee(world, self.fold)
         fee = world.state.parameters.operation_fee
         self.fees = Fees(self.fold, fee, world.plan.semantics)
         self.violations: list[str] = []
@@ -86,7 +86,7 @@ class Referee(Results):
             where = f"position {self.world.state.position}"
             self.violations.append(f"{invariant}: {detail} ({where})")
 
-    def hear(self, waiting: Waiting) -> None:
+    def hear(self, waiting: WaitingOperation) -> None:
         """Record an operation that an honest party submitted, to check later that it was
         counted."""
         assert waiting.heard_ms is not None
@@ -300,7 +300,7 @@ class Referee(Results):
         if job.under_v5:
             self._check_task_deposit(fact)
 
-    def _may_hold(self, key: bytes, job: Job) -> bool:
+    def _may_hold(self, key: bytes, job: LoggedTask) -> bool:
         """Whether the seller may be awarded one more task.
 
         From version 5 of the rules on, its limit grows with its bond. Tasks that are checked only
@@ -316,7 +316,7 @@ class Referee(Results):
         return is_covered and active < self.fold.count_awards_max(key)
 
     def _select_with_room(
-        self, fact: Awarded, job: Job, bids: dict[bytes, int]
+        self, fact: Awarded, job: LoggedTask, bids: dict[bytes, int]
     ) -> dict[bytes, int]:
         """Check that the award counted exactly the bids of sellers with room; return those bids."""
         counted = {bid.bidder for bid in fact.bids}
@@ -347,7 +347,9 @@ class Referee(Results):
         self._check_heard(fact.task, fact.round, "bid" if round_.seed is None else "reveal_bid")
         self._check_deposits(fact, round_, None)
 
-    def _check_deposits(self, fact: Awarded | Unsold, round_: Round, winner: bytes | None) -> None:
+    def _check_deposits(
+        self, fact: Awarded | Unsold, round_: TaskRound, winner: bytes | None
+    ) -> None:
         """Check that losing bidders get their deposits back if they revealed their bids, and lose
         them otherwise; from version 8 of the rules on, only as much as the price.
         """
@@ -386,7 +388,7 @@ class Referee(Results):
         if party.is_honest:
             raise Breach(invariant, f"{type(fact).__name__} {party.name}")
 
-    def _could_agree(self, job: Job, executor: bytes) -> bool:
+    def _could_agree(self, job: LoggedTask, executor: bytes) -> bool:
         """Whether the seller's result should have been confirmed: enough honest members could check
         it, and had no excuse for failing. A rejection of the input never has to be confirmed, since
         it may not have been picked for a check.
@@ -415,7 +417,7 @@ def list_words(body: object) -> list[tuple[str, bytes, int]]:
     return []
 
 
-def find_winner(bids: dict[bytes, int], round_: Round, task: bytes) -> bytes:
+def find_winner(bids: dict[bytes, int], round_: TaskRound, task: bytes) -> bytes:
     """The bidder whose price divided by its weight is lowest. A tie is broken by a hash of the
     round's seed. Raises ValueError if there are no bids.
     """
@@ -423,7 +425,7 @@ def find_winner(bids: dict[bytes, int], round_: Round, task: bytes) -> bytes:
 
 
 def find_price(
-    bids: dict[bytes, int], round_: Round, task: bytes, winner: bytes, budget: int
+    bids: dict[bytes, int], round_: TaskRound, task: bytes, winner: bytes, budget: int
 ) -> int:
     """The highest price within the budget with which the winner still wins, by bisection."""
     low = bids[winner]
@@ -437,6 +439,6 @@ def find_price(
     return low
 
 
-def _rank(bidder: bytes, price: int, round_: Round, task: bytes) -> tuple[Fraction, bytes]:
+def _rank(bidder: bytes, price: int, round_: TaskRound, task: bytes) -> tuple[Fraction, bytes]:
     assert round_.seed is not None
     return Fraction(price, round_.weights[bidder]), digest_of(round_.seed, task, bidder)

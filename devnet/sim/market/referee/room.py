@@ -36,7 +36,7 @@ from crdt.facts import (
     WorkFailed,
     WorkRevealed,
 )
-from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
+from devnet.sim.market.referee.fold import MILLION, Breach, LogFold, LoggedTask
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
@@ -71,7 +71,7 @@ silent checker that is already paused is dropped from a task without a fact in t
 
 
 @dataclass
-class Held:
+class AwaitedRun:
     """A run that a task waits for. Its next heartbeat is due at `due_ms`, or None if it
     needs none.
     """
@@ -94,7 +94,7 @@ class Room:
     def __init__(self, world: MarketWorld, fold: LogFold) -> None:
         self.world = world
         self.fold = fold
-        self._held: dict[bytes, dict[bytes, Held]] = {}
+        self._held: dict[bytes, dict[bytes, AwaitedRun]] = {}
         """The runs that tasks wait for, by task and party."""
         self._delivering: set[bytes] = set()
         """Tasks whose seller has finished its run and is sending the result to the members. It may
@@ -127,7 +127,7 @@ class Room:
         left = cap - self.fold.active[key]
         return min(slots - most, left), min(slots - least, left)
 
-    def count_room_for(self, key: bytes, job: Job) -> Span:
+    def count_room_for(self, key: bytes, job: LoggedTask) -> Span:
         """Like `count_room`, but 0 if the seller's runs leave too little hardware for this task."""
         least, most = self.count_room(key, job.capability)
         runs = {task: held[key] for task, held in self._held.items() if key in held}
@@ -183,7 +183,7 @@ class Room:
             case Progressed():
                 self._check_beat(fact, self.fold.jobs[fact.task])
 
-    def _check_invited(self, fact: BiddingOpened, job: Job) -> None:
+    def _check_invited(self, fact: BiddingOpened, job: LoggedTask) -> None:
         """Check that at most five sellers are invited to bid. Each must advertise a price within
         the budget, and have room that other auctions have not claimed. If a task's first auction
         invites fewer than five, it must invite every such seller.
@@ -208,7 +208,7 @@ class Room:
             if key not in fact.bidders and fits and self._count_unclaimed(key, job)[0] > 0:
                 raise Breach("A2 recomputed", "an agent with room is not invited")
 
-    def _count_unclaimed(self, key: bytes, job: Job) -> tuple[Fraction, Fraction]:
+    def _count_unclaimed(self, key: bytes, job: LoggedTask) -> tuple[Fraction, Fraction]:
         """Bounds on the seller's room that open auctions have not claimed.
 
         Each auction claims room for one task, split equally among its invited bidders. An auction
@@ -251,7 +251,7 @@ class Room:
             workers = party.machine.workers
             raise Breach(ROOM, f"{party.name} takes {slots} runs for {workers} workers")
 
-    def _check_beat(self, fact: Progressed, job: Job) -> None:
+    def _check_beat(self, fact: Progressed, job: LoggedTask) -> None:
         """Check that a heartbeat comes from a party that the task waits for, and extends the
         deadline by at most one interval."""
         if job.mode == "votes":
@@ -334,11 +334,11 @@ class Room:
             case WorkRevealed():
                 self._unopened.get(fact.task, set()).discard(fact.party)
 
-    def _hold(self, job: Job, parties: tuple[bytes, ...], is_check: bool) -> None:
+    def _hold(self, job: LoggedTask, parties: tuple[bytes, ...], is_check: bool) -> None:
         needs_beats = job.beat_ms and (job.under_v5 or not is_check)
         due_ms = self._now() + job.beat_ms if needs_beats else None
         held = self._held.setdefault(job.id, {})
-        held |= {key: Held(job.capability, is_check, due_ms) for key in parties}
+        held |= {key: AwaitedRun(job.capability, is_check, due_ms) for key in parties}
 
     def _hear(self, fact: WorkCommitted | WorkFailed) -> None:
         run = self._held.get(fact.task, {}).pop(fact.party, None)
@@ -347,7 +347,7 @@ class Room:
         if isinstance(fact, WorkCommitted):
             self._unopened.setdefault(fact.task, set()).add(fact.party)
 
-    def _end_stage(self, job: Job, *, is_opening: bool) -> None:
+    def _end_stage(self, job: LoggedTask, *, is_opening: bool) -> None:
         """End a task's stage, and note a refusal for each checker that it still waited for."""
         now_ms = self._now()
         for key, run in self._held.pop(job.id, {}).items():
@@ -361,7 +361,7 @@ class Room:
         if is_opening:
             self._opening.add(job.id)
 
-    def _note_refusal(self, job: Job, key: bytes, since_ms: int) -> None:
+    def _note_refusal(self, job: LoggedTask, key: bytes, since_ms: int) -> None:
         if job.under_v5 and job.mode == "exact":
             first_ms, _ = self._refused.get(key, (since_ms, since_ms))
             self._refused[key] = (max(first_ms, since_ms), self._now())

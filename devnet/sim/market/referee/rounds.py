@@ -9,7 +9,7 @@ of docs/development/testing.md.
 from typing import TYPE_CHECKING
 
 from crdt.facts import Fact, TaskEnded, Unsold
-from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
+from devnet.sim.market.referee.fold import MILLION, Breach, LogFold, LoggedTask
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
@@ -38,7 +38,7 @@ class Rounds:
         elif fact.outcome == "failed" and not job.is_decided:
             self._check_failure(fact, job)
 
-    def _check_unsold(self, fact: Unsold, job: Job) -> None:
+    def _check_unsold(self, fact: Unsold, job: LoggedTask) -> None:
         """Check that a round is not counted as failed if a seller wanted the task and was only
         busy."""
         round_ = job.round
@@ -48,7 +48,7 @@ class Rounds:
         if (bidders | round_.busy) & set(self._list_present(job)):
             raise Breach(WAITING, f"round {fact.round} counts, although an agent was only busy")
 
-    def _check_failure(self, fact: TaskEnded, job: Job) -> None:
+    def _check_failure(self, fact: TaskEnded, job: LoggedTask) -> None:
         """Check that a task fails only when its rounds or its time are used up, or no seller is
         left."""
         rules = self.world.state.parameters
@@ -60,7 +60,7 @@ class Rounds:
         if left and (not fact.deserted or self._has_checkers(job)):
             raise Breach(WAITING, f"a task fails after {job.failures} rounds, with agents left")
 
-    def _has_checkers(self, job: Job) -> bool:
+    def _has_checkers(self, job: LoggedTask) -> bool:
         """Whether enough sellers offer the task's capability (task type) for a result to be
         checked."""
         state = self.world.state
@@ -69,10 +69,10 @@ class Rounds:
             return sum(map(state.committee.is_member, offering)) > max(1, state.committee.f)
         return job.mode == "accepted" or len(offering) > job.panel // 2 + 1
 
-    def _list_present(self, job: Job) -> list[bytes]:
+    def _list_present(self, job: LoggedTask) -> list[bytes]:
         return [key for key in self._list_left(job) if key not in self.fold.paused]
 
-    def _list_left(self, job: Job) -> list[bytes]:
+    def _list_left(self, job: LoggedTask) -> list[bytes]:
         """The sellers that may run the task, advertise a price within its budget, and have not
         failed it.
         """

@@ -33,7 +33,14 @@ from crdt.facts import (
 from devnet.sim.market.parties.modes import make_terms
 from devnet.sim.market.parties.party import REJECTION, make_output
 from devnet.sim.market.referee.blame import make_rejection
-from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold, Round, digest_of
+from devnet.sim.market.referee.fold import (
+    MILLION,
+    Breach,
+    LogFold,
+    LoggedTask,
+    TaskRound,
+    digest_of,
+)
 from devnet.sim.market.referee.room import Room
 from identity import cbor
 from protocols.ledger.operations.operation import RevealWork
@@ -46,7 +53,7 @@ Place = tuple[bytes, int]
 """A task's id, and the number of one of its rounds (attempts)."""
 
 
-class Results:
+class ResultReferee:
     """The part of the referee that checks tasks' results. Its methods raise Breach on a
     violation.
     """
@@ -78,7 +85,7 @@ class Results:
         took."""
         self._notes: dict[tuple[bytes, int, bytes], list[tuple[int, bytes]]] = {}
 
-    def get_round(self, task: bytes, number: int) -> Round:
+    def get_round(self, task: bytes, number: int) -> TaskRound:
         round_ = self.fold.jobs[task].round
         if round_.number != number:
             raise Breach("A2 recomputed", f"a fact of round {number} in {round_.number}")
@@ -215,7 +222,7 @@ class Results:
         round_.verifiers += fact.verifiers
 
     def _rank(
-        self, job: Job, key: bytes, digest: bytes
+        self, job: LoggedTask, key: bytes, digest: bytes
     ) -> list[tuple[bool, bool, bool, object, bytes]]:
         """The best and the worst rank that the party can have in a draw of checkers; lower ranks
         win. There are two because the referee knows only bounds for the party's load.
@@ -300,7 +307,7 @@ class Results:
         if is_right:
             self.accepted.add(job.input)
 
-    def is_excused(self, job: Job, key: bytes) -> bool:
+    def is_excused(self, job: LoggedTask, key: bytes) -> bool:
         """Whether an honest party is excused for giving no result, or a wrong one, in this round.
 
         It is if it reported a failure, if its machine gives other results for this input, or if the
@@ -379,7 +386,7 @@ class Results:
         if fee and not {key for key in due if self.world.by_key[key].is_honest} <= set(paid):
             raise Breach("A2 recomputed", "an honest verifier is not paid")
 
-    def _check_covered(self, job: Job, paid: dict[bytes, int]) -> None:
+    def _check_covered(self, job: LoggedTask, paid: dict[bytes, int]) -> None:
         """Check that, from version 5 on, an honest checker gets at least what its run cost."""
         if not job.under_v5 or job.mode != "exact":
             return

@@ -25,7 +25,7 @@ from crdt.facts.market import (
     VariableTerms,
 )
 from devnet.sim.market.leaders import SKEW_MS
-from devnet.sim.market.referee.auctions import Sales
+from devnet.sim.market.referee.auctions import AuctionReferee
 from devnet.sim.market.referee.fold import MILLION, Breach, LogFold, list_flows
 from identity import cbor
 from protocols.ledger.operations.variables import CommitReport, RevealReport
@@ -57,10 +57,10 @@ class Term:
     opened: dict[bytes, int] = field(default_factory=dict)
 
 
-class Terms:
+class VariableReferee:
     """The part of the referee that judges variables. Its methods raise Breach."""
 
-    def __init__(self, world: MarketWorld, fold: LogFold, sales: Sales) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold, sales: AuctionReferee) -> None:
         self.world = world
         self.fold = fold
         self.sales = sales

@@ -15,7 +15,14 @@ from typing import TYPE_CHECKING
 from crdt.facts import COMMON, Fact, VerifiersDrawn, WorkCommitted
 from crdt.facts.votes import AnswersCounted, AnswersOpened
 from devnet.sim.market.parties.voting import TERMS, make_truth
-from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold, Round, digest_of
+from devnet.sim.market.referee.fold import (
+    MILLION,
+    Breach,
+    LogFold,
+    LoggedTask,
+    TaskRound,
+    digest_of,
+)
 from identity import cbor
 from protocols.ledger.operations.votes import OpenAnswers
 
@@ -26,7 +33,7 @@ CHANCE_SINCE = 8
 AGREED_MIN = Fraction(1, 4)
 
 
-class Votes:
+class VoteReferee:
     """The part of the referee that checks votes. Its methods raise Breach on a violation."""
 
     def __init__(self, world: MarketWorld, fold: LogFold) -> None:
@@ -57,9 +64,9 @@ class Votes:
                 return self._check_count(fact, self.fold.jobs[fact.task])
         return None
 
-    def _check_draw(self, fact: VerifiersDrawn, job: Job, digest: bytes) -> None:
+    def _check_draw(self, fact: VerifiersDrawn, job: LoggedTask, digest: bytes) -> None:
         if job.round.number == 0:
-            job.round = Round(number=fact.round)
+            job.round = TaskRound(number=fact.round)
         if self._opened.get(fact.task):
             raise Breach("A4 sealed before opened", "somebody votes who has seen answers")
         rules = self.world.state.parameters
@@ -85,7 +92,7 @@ class Votes:
                 return
         raise Breach("A4 sealed before opened", f"{fact.party.hex()[:8]} opens other answers")
 
-    def _check_count(self, fact: AnswersCounted, job: Job) -> bytes | None:
+    def _check_count(self, fact: AnswersCounted, job: LoggedTask) -> bytes | None:
         """Recount the revealed answers of voters that are not banned, weighted by reputation, and
         check their pay. Returns the task's input if the outcome is right, else None."""
         said = {k: v for k, v in self._opened[fact.task].items() if k not in self.fold.banned}

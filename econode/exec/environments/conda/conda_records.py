@@ -19,14 +19,14 @@ from econode.exec.environments.description import (
 )
 from econode.exec.environments.lock_files import LockFile, list_deviations, read_pixi_lock
 from econode.exec.environments.memo import Watch
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 
 _NEEDS_GLIBC = re.compile(r"__glibc *>=2\.([0-9]+)")
 _IN_SITE = re.compile(r"site-packages/([^/]+)")
 
 
 def add_conda(
-    description: Description, prefix: str, target: Target, watch: Watch, notices: list[str]
+    description: Description, prefix: str, target: TargetPlatform, watch: Watch, notices: list[str]
 ) -> tuple[set[str], list[str]]:
     """Add the packages of the channels that the seller allows to `description`. Raises Error.
 
@@ -90,7 +90,7 @@ def _name_with_channel(package: CondaPackage) -> str:
     return f"{package.channel}::{package.name}"
 
 
-def _choose_version(package: CondaPackage, target: Target, lock_file: LockFile) -> str:
+def _choose_version(package: CondaPackage, target: TargetPlatform, lock_file: LockFile) -> str:
     """The installed version, or the lock file's if the installed one cannot run at the seller."""
     records = (record for record in lock_file.conda if record.name.normalized == package.name)
     locked = next((str(record.version) for record in records), package.version)
@@ -108,7 +108,7 @@ def _choose_version(package: CondaPackage, target: Target, lock_file: LockFile) 
 def _translate(
     packages: list[CondaPackage],
     dependencies: dict[str, set[str]],
-    target: Target,
+    target: TargetPlatform,
     lock_file: LockFile,
 ) -> list[CondaPackage]:
     """The seller's builds of another platform's packages. Raises Error.
@@ -146,7 +146,7 @@ def _translate(
 def _list_differences(
     packages: list[CondaPackage],
     translated: list[CondaPackage],
-    target: Target,
+    target: TargetPlatform,
     lock_file: LockFile,
 ) -> list[str]:
     here = {package.name: package.version for package in packages}

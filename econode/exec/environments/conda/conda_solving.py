@@ -17,7 +17,7 @@ from econode.exec.environments.description import (
 )
 from econode.exec.environments.memo import get_or_compute
 from econode.machine.cache_folder import find_cache
-from econode.project.target import Target
+from econode.project.target import TargetPlatform
 
 if TYPE_CHECKING:
     from rattler import RepoDataRecord
@@ -41,7 +41,7 @@ def find_channel(name: str) -> str:
     return Channel(name).base_url.rstrip("/")
 
 
-def parse_package(url: str, sha256: str, target: Target) -> CondaPackage | None:
+def parse_package(url: str, sha256: str, target: TargetPlatform) -> CondaPackage | None:
     """The package at a URL; None if the seller would not download it."""
     matched = _IN_CHANNEL.fullmatch(unquote(url))
     if not (matched and sha256):
@@ -50,7 +50,7 @@ def parse_package(url: str, sha256: str, target: Target) -> CondaPackage | None:
     return package if package.channel in (DEFAULT_CHANNEL, *target.channels) else None
 
 
-def parse_record(record: "RepoDataRecord", target: Target) -> CondaPackage | None:
+def parse_record(record: "RepoDataRecord", target: TargetPlatform) -> CondaPackage | None:
     return parse_package(record.url, (record.sha256 or b"").hex(), target)
 
 
@@ -58,7 +58,7 @@ def name_subdir(machine: str) -> str:
     return "linux-64" if machine == "x86_64" else f"linux-{machine}"
 
 
-def describe_tools(specs: Sequence[str], target: Target) -> bytes:
+def describe_tools(specs: Sequence[str], target: TargetPlatform) -> bytes:
     """Describe an environment that holds these programs. Raises Error."""
     for spec in specs:
         matched = _SPEC.fullmatch(spec)
@@ -84,7 +84,7 @@ def _locate_spec(spec: str) -> str:
     return f"{find_channel(channel)}::{rest}" if channel else spec
 
 
-def _list_virtual_packages(target: Target) -> Iterator[tuple[str, str, str]]:
+def _list_virtual_packages(target: TargetPlatform) -> Iterator[tuple[str, str, str]]:
     """The name, version and build of each package by which conda describes a machine."""
     yield "__unix", "0", "0"
     yield "__linux", "{}.{}".format(*target.linux or _LINUX), "0"
@@ -96,7 +96,7 @@ def _list_virtual_packages(target: Target) -> Iterator[tuple[str, str, str]]:
 
 def solve(
     specs: Sequence[str],
-    target: Target,
+    target: TargetPlatform,
     pins: Sequence[str] = (),
     preferred: Sequence["RepoDataRecord"] = (),
     channels: Sequence[str] = (),

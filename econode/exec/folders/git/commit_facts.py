@@ -14,7 +14,7 @@ from functools import partial
 from typing import NamedTuple
 
 from econode.exec.folders.git.commit_tags import list_near_tags
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.formats.manifest import list_parents
 
 PLACEHOLDERS = ("H", "h", "ct", "ci", "cI", "cs", "at", "ai", "aI", "as")
@@ -68,7 +68,7 @@ class WorkTree:
 
 
 @dataclass(frozen=True)
-class Commit:
+class GitCommit:
     """`all_tags` and `annotated_tags` are results of `list_near_tags`."""
 
     fields: dict[str, bytes]
@@ -119,7 +119,7 @@ def _ask(
     return [_Answer(*process.communicate(given), process.returncode) for process in processes]
 
 
-def read_commit(top: bytes, history: History) -> Commit | None:
+def read_commit(top: bytes, history: ProjectHistory) -> GitCommit | None:
     """None if the repository has no commit yet. Raises UnknownCommit."""
     placeholders = "%n".join(f"%{name}" for name in PLACEHOLDERS)
     head, names, shown, size, tags, shortest, abbreviated, branch, version = _ask(
@@ -148,7 +148,7 @@ def read_commit(top: bytes, history: History) -> Commit | None:
             history.put(_COUNTS_TOPIC, {fields["H"]: count})
     all_tags, annotated_tags = _read_tags(top, fields["H"] + count, tags.output, history)
     short_names = {"shortest": shortest, "abbreviated": abbreviated, "short_branch": branch}
-    return Commit(
+    return GitCommit(
         fields,
         reference,
         int(size.require()),
@@ -161,7 +161,7 @@ def read_commit(top: bytes, history: History) -> Commit | None:
     )
 
 
-def _read_tags(top: bytes, commit: bytes, listing: bytes, history: History) -> list[bytes]:
+def _read_tags(top: bytes, commit: bytes, listing: bytes, history: ProjectHistory) -> list[bytes]:
     """The near tags of any kind, and the annotated ones. Cached, since each takes a walk."""
 
     def describe(kind: str, options: str) -> bytes | None:

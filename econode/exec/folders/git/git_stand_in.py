@@ -15,19 +15,19 @@ from pathlib import Path
 from econode.exec.folders.chunking import cut_bytes
 from econode.exec.folders.git.commit_facts import (
     SUBMODULE,
-    Commit,
+    GitCommit,
     UnknownCommit,
     WorkTree,
     read_commit,
     read_work_tree,
 )
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.scope import holds_home
 from econode.exec.folders.sending.scanning import Scan
 from econode.exec.formats.container_paths import find_mount_obstacle
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 from econode.project.filtering import Omission
-from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
+from econode.project.ignoring import IGNORE_FILE, IgnoreVerdict, load_ignore_rules
 from econode.project.repository import find_repository
 from econode.project.secret_files import holds_key
 from econode.text.wording import flag
@@ -58,7 +58,7 @@ def read_unanswered(path: bytes) -> str:
 class StandIns:
     """The files that stand in for a project's repositories."""
 
-    entries: dict[bytes, Entry] = field(default_factory=dict)
+    entries: dict[bytes, ManifestEntry] = field(default_factory=dict)
     chunks: list[bytes] = field(default_factory=list)
     programs: bytes = b""
     """The folder of the program `git`, within the project; empty if there is no stand-in."""
@@ -70,13 +70,13 @@ class StandIns:
     def add_file(self, path: bytes, content: bytes, mode: int = 0o644, at_ns: int = 0) -> None:
         recipe, chunks = cut_bytes(content)
         self.chunks += chunks.values()
-        self.entries[path] = Entry(path, Kind.FILE, recipe, mode, at_ns)
+        self.entries[path] = ManifestEntry(path, EntryKind.FILE, recipe, mode, at_ns)
         self.add_folder(os.path.dirname(path))
 
     def add_folder(self, path: bytes) -> None:
-        self.entries |= {x: Entry(x, Kind.FOLDER) for x in (path, *list_parents(path))}
+        self.entries |= {x: ManifestEntry(x, EntryKind.FOLDER) for x in (path, *list_parents(path))}
 
-    def list_outer_entries(self, root: bytes) -> dict[bytes, Entry]:
+    def list_outer_entries(self, root: bytes) -> dict[bytes, ManifestEntry]:
         """The `outer_git` as an included folder, since tools look for a repository at its top.
 
         It has only links into the project's stand-in, so it follows a workspace's updates.
@@ -84,9 +84,13 @@ class StandIns:
         if not self.outer_git:
             return {}
         folders = (self.outer_git, *list_parents(self.outer_git))
-        entries = [Entry(path, Kind.FOLDER) for path in folders]
+        entries = [ManifestEntry(path, EntryKind.FOLDER) for path in folders]
         entries += [
-            Entry(os.path.join(self.outer_git, name), Kind.LINK, os.path.join(root, b".git", name))
+            ManifestEntry(
+                os.path.join(self.outer_git, name),
+                EntryKind.LINK,
+                os.path.join(root, b".git", name),
+            )
             for name in _LINKED_NAMES
         ]
         return {entry.path: entry for entry in entries}
@@ -115,7 +119,11 @@ def list_repositories(root: bytes, scan: Scan) -> dict[bytes, bytes]:
 
 
 def make_stand_ins(
-    root: bytes, scan: Scan, history: History, has_all_files: bool, overlaid: Collection[bytes] = ()
+    root: bytes,
+    scan: Scan,
+    history: ProjectHistory,
+    has_all_files: bool,
+    overlaid: Collection[bytes] = (),
 ) -> StandIns:
     """Unless a run `has_all_files` of the scan, a missing one does not make its tree dirty.
 
@@ -177,10 +185,12 @@ def _is_ignored(root: bytes, folder: bytes, scan: Scan) -> bool:
     """The scan has not seen a repository that begins above the root."""
     if (omission := scan.left.get(folder + b".git")) is not None:
         return omission is Omission.IGNORED
-    return load_ignore_rules(root).judge(root + b"/.git", True) is Verdict.IGNORED
+    return load_ignore_rules(root).judge(root + b"/.git", True) is IgnoreVerdict.IGNORED
 
 
-def _add_repository(stand_ins: StandIns, git: bytes, commit: Commit, work_tree: WorkTree) -> None:
+def _add_repository(
+    stand_ins: StandIns, git: bytes, commit: GitCommit, work_tree: WorkTree
+) -> None:
     head = commit.fields["H"] + b"\n"
     if commit.reference != b"HEAD":
         stand_ins.add_file(git + commit.reference, head)
@@ -206,7 +216,7 @@ def _drop_credentials(url: bytes) -> bytes:
 
 
 def _list_answers(
-    commit: Commit, work_tree: WorkTree, sent: Mapping[bytes, Entry]
+    commit: GitCommit, work_tree: WorkTree, sent: Mapping[bytes, ManifestEntry]
 ) -> dict[str, bytes]:
     untracked = (path for path, letters in work_tree.changes.items() if letters == b"??")
     return commit.fields | {
@@ -230,24 +240,26 @@ def _list_answers(
     }
 
 
-def _name_in_status(path: bytes, work_tree: WorkTree, sent: Mapping[bytes, Entry]) -> bytes:
+def _name_in_status(path: bytes, work_tree: WorkTree, sent: Mapping[bytes, ManifestEntry]) -> bytes:
     return _spell(path, work_tree, b" " in path) if path.rstrip(b"/") in sent else _WITHHELD
 
 
-def _render_listed(path: bytes, work_tree: WorkTree, sent: Mapping[bytes, Entry]) -> bytes:
+def _render_listed(path: bytes, work_tree: WorkTree, sent: Mapping[bytes, ManifestEntry]) -> bytes:
     """A path, its quoted form if that differs, its mode, and its hash if that may go."""
     spelled = _spell(path, work_tree)
     words = [path, b"" if spelled == path else spelled]
     if tracked := work_tree.tracked.get(path):
-        kind = {SUBMODULE: Kind.FOLDER, b"120000": Kind.LINK}.get(tracked.mode, Kind.FILE)
+        kind = {SUBMODULE: EntryKind.FOLDER, b"120000": EntryKind.LINK}.get(
+            tracked.mode, EntryKind.FILE
+        )
         is_as_sent = tracked.is_watched and work_tree.changes.get(path, b"  ")[1:] == b" "
         is_as_sent &= sent[path].kind is kind
-        is_as_sent &= kind is not Kind.FOLDER or work_tree.has_all_submodules
+        is_as_sent &= kind is not EntryKind.FOLDER or work_tree.has_all_submodules
         words += [tracked.mode, tracked.id if is_as_sent else b""]
     return _render_call(b"listed", *words)
 
 
-def _list_archived(work_tree: WorkTree, sent: Mapping[bytes, Entry]) -> list[bytes]:
+def _list_archived(work_tree: WorkTree, sent: Mapping[bytes, ManifestEntry]) -> list[bytes]:
     """The paths of the commit that go, with their folders, unless export-ignore names them."""
     ignored = {folder for folder, value in work_tree.export_ignore.items() if value == b"set"}
     paths = set[bytes]()
@@ -270,7 +282,10 @@ def _render_attributes(work_tree: WorkTree, sent: Collection[bytes]) -> bytes:
 
 
 def _list_tracked(
-    work_tree: WorkTree, sent: Mapping[bytes, Entry], below: bytes, doubtful: Collection[bytes]
+    work_tree: WorkTree,
+    sent: Mapping[bytes, ManifestEntry],
+    below: bytes,
+    doubtful: Collection[bytes],
 ) -> Iterator[bytes]:
     """A line for each tracked file that goes or has changed, in git's order. Its words are:
 
@@ -291,7 +306,7 @@ def _list_tracked(
         if tracked and entry and tracked.is_watched:
             place = path[len(below) :]
             flags = b"x" * bool(entry.mode & 0o100) + b"!" * (path in doubtful)
-            is_file = tracked.mode.startswith(b"100") and entry.kind is Kind.FILE
+            is_file = tracked.mode.startswith(b"100") and entry.kind is EntryKind.FILE
             if is_file and letters[1:] in (b"", b" "):
                 id_ = tracked.id
         elif not letters:

@@ -8,7 +8,7 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 
 _GIT = b".git"
 _REFERENCES = (b"HEAD", b"packed-refs", b"refs/", b"reftable/")
@@ -25,11 +25,13 @@ def split_path(path: bytes) -> tuple[bytes, bytes]:
     return ((top + git)[1:-1], rest[:-1]) if git else (b"", b"")
 
 
-def is_sent(git: bytes, sent: Mapping[bytes, Entry]) -> bool:
+def is_sent(git: bytes, sent: Mapping[bytes, ManifestEntry]) -> bool:
     return bool(git) and git + b"/HEAD" in sent
 
 
-def _group(paths: Iterable[bytes], sent: Mapping[bytes, Entry]) -> dict[bytes, dict[bytes, bytes]]:
+def _group(
+    paths: Iterable[bytes], sent: Mapping[bytes, ManifestEntry]
+) -> dict[bytes, dict[bytes, bytes]]:
     """For each sent repository, its paths by their names within it."""
     groups = defaultdict[bytes, dict[bytes, bytes]](dict)
     for path in paths:
@@ -40,7 +42,9 @@ def _group(paths: Iterable[bytes], sent: Mapping[bytes, Entry]) -> dict[bytes, d
 
 
 def find_kept(
-    edits: Mapping[bytes, Entry], changes: Mapping[bytes, Entry], sent: Mapping[bytes, Entry]
+    edits: Mapping[bytes, ManifestEntry],
+    changes: Mapping[bytes, ManifestEntry],
+    sent: Mapping[bytes, ManifestEntry],
 ) -> tuple[set[bytes], list[bytes]]:
     """The edits that would damage a workspace's repository, and the diverged repositories."""
     kept = set[bytes]()
@@ -57,9 +61,11 @@ def find_kept(
     return kept, sorted(diverged)
 
 
-def digest_references(changes: Iterable[Entry], sent: Mapping[bytes, Entry]) -> dict[bytes, bytes]:
+def digest_references(
+    changes: Iterable[ManifestEntry], sent: Mapping[bytes, ManifestEntry]
+) -> dict[bytes, bytes]:
     """For each sent repository whose references have changed, a digest of those changes."""
-    entries = {entry.path: entry for entry in changes if entry.kind is not Kind.FOLDER}
+    entries = {entry.path: entry for entry in changes if entry.kind is not EntryKind.FOLDER}
     digests = {}
     for git, paths in _group(entries, sent).items():
         names = sorted(name for name in paths if name.startswith(_REFERENCES))

@@ -4,16 +4,22 @@ import hashlib
 import os
 import shutil
 
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, make_key, split_keys
+from econode.exec.formats.manifest import (
+    EntryKind,
+    ManifestEntry,
+    count_bytes,
+    make_key,
+    split_keys,
+)
 
 LINE_FORMATS = (b".log", b".out", b".err", b".txt", b".csv", b".tsv", b".jsonl", b".ndjson")
 _LINES_NOTED = 256
 _BYTES_NOTED = 1 << 20
 
 
-def extends(location: bytes, start: Entry) -> bool:
+def extends(location: bytes, start: ManifestEntry) -> bool:
     """Whether a file of lines consists of the version `start` and more. Raises OSError."""
-    if start.kind is not Kind.FILE or not start.path.endswith(LINE_FORMATS):
+    if start.kind is not EntryKind.FILE or not start.path.endswith(LINE_FORMATS):
         return False
     chunk = b"\n"
     with open(location, "rb") as file:
@@ -24,7 +30,7 @@ def extends(location: bytes, start: Entry) -> bool:
         return chunk.endswith(b"\n") and bool(file.read(1))
 
 
-def join_additions(local: bytes, staged: bytes, start: Entry) -> None:
+def join_additions(local: bytes, staged: bytes, start: ManifestEntry) -> None:
     """Rewrite the file `staged` as the file `local`, followed by its own addition to `start`."""
     with open(staged, "rb") as addition:
         os.unlink(staged)
@@ -34,7 +40,7 @@ def join_additions(local: bytes, staged: bytes, start: Entry) -> None:
             shutil.copyfileobj(addition, joined)
 
 
-def digest_addition(location: bytes, start: Entry) -> list[bytes]:
+def digest_addition(location: bytes, start: ManifestEntry) -> list[bytes]:
     """A digest of each of the last lines by which a file extends `start`. Raises OSError."""
     with open(location, "rb") as file:
         offset = file.seek(max(count_bytes(start.recipe), os.path.getsize(location) - _BYTES_NOTED))

@@ -4,10 +4,10 @@ import os
 import re
 from collections.abc import Iterable
 
-from econode.exec.folders.history import History
-from econode.exec.folders.receiving.held import Held
-from econode.exec.formats.manifest import Kind
-from econode.project.policy import Approval, Hold
+from econode.exec.folders.history import ProjectHistory
+from econode.exec.folders.receiving.held import HeldChange
+from econode.exec.formats.manifest import EntryKind
+from econode.project.policy import Approval, HoldReason
 
 
 def find_place(path: bytes, working_folder: bytes) -> bytes:
@@ -26,7 +26,7 @@ def make_key(path: bytes, working_folder: bytes) -> bytes:
     return os.path.join(folder, re.sub(rb"\d+", b"0", name))
 
 
-def list_approvals(history: History, seller: str) -> dict[bytes, bytes]:
+def list_approvals(history: ProjectHistory, seller: str) -> dict[bytes, bytes]:
     """The stored level of each approved place, by its key."""
     return history.read(history.own(f"approved {seller}"))
 
@@ -34,7 +34,7 @@ def list_approvals(history: History, seller: str) -> dict[bytes, bytes]:
 class Approvals:
     """The approved places of one seller in one project, for one token."""
 
-    def __init__(self, history: History, seller: str, working_folder: bytes) -> None:
+    def __init__(self, history: ProjectHistory, seller: str, working_folder: bytes) -> None:
         self._history = history
         self._topic = history.own(f"approved {seller}")
         self._working_folder = working_folder
@@ -45,11 +45,13 @@ class Approvals:
             return Approval.NONE
         return Approval(int(self._levels.get(self._make_key(path), Approval.NONE)))
 
-    def add(self, accepted: Iterable[Held]) -> None:
+    def add(self, accepted: Iterable[HeldChange]) -> None:
         for held in accepted:
-            if held.entry.kind is Kind.DELETED:  # a yes to a deletion opens no place for binaries
+            if (
+                held.entry.kind is EntryKind.DELETED
+            ):  # a yes to a deletion opens no place for binaries
                 continue
-            level = Approval.GENERATED_CODE if held.reason is Hold.CODE else Approval.RESULTS
+            level = Approval.GENERATED_CODE if held.reason is HoldReason.CODE else Approval.RESULTS
             path = held.entry.path
             self._levels[self._make_key(path)] = b"%d" % max(level, self.get(path))
         self._history.put(self._topic, self._levels)

@@ -25,22 +25,28 @@ from econode.exec.folders.git.sent_repositories import (
 from econode.exec.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
 from econode.exec.folders.project import LocalChunks, Project
 from econode.exec.folders.receiving import appending
-from econode.exec.folders.receiving.held import INERT_SUFFIX, Held, HeldResults
-from econode.exec.folders.receiving.judging import EmptyFate, Incoming, Judge, Run, RunEnd
+from econode.exec.folders.receiving.held import INERT_SUFFIX, HeldChange, HeldResults
+from econode.exec.folders.receiving.judging import (
+    DeliveredRun,
+    DeliveryJudge,
+    EmptyFate,
+    Incoming,
+    RunEnd,
+)
 from econode.exec.folders.receiving.placing import (
-    Placer,
-    Report,
-    Step,
+    ChangeWriter,
+    DeliveryReport,
+    FileStep,
     name_placed_topic,
     name_touched_topic,
 )
 from econode.exec.folders.receiving.staging import Download, Staging
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 from econode.project.build_state import find_environments
 from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import HIDDEN_STORE_FILES, remove_journal_suffix
 from econode.project.filtering import CARGOS_NOTES, RESULTS_FOLDER, is_version_control
-from econode.project.policy import Hold, Origin
+from econode.project.policy import HoldReason, VersionOrigin
 from econode.project.repository import TrackedPaths
 from econode.project.saved_models import name_set
 from econode.project.writing import PARTIAL_PREFIX
@@ -65,7 +71,7 @@ class Delivery:
     The run's `staging` may already have parts of its files.
     """
 
-    def __init__(self, project: Project, run: Run, staging: Staging | None = None) -> None:
+    def __init__(self, project: Project, run: DeliveredRun, staging: Staging | None = None) -> None:
         self._staging = staging or Staging(project, run.name)
         self._project = project
         self._history = project.history
@@ -73,17 +79,17 @@ class Delivery:
         self._baseline = run.baseline
         self._tree = LocalTree(project, run.baseline.terms.links)
         self._results = HeldResults(project)
-        self.report = Report()
+        self.report = DeliveryReport()
         self._touched_markers: list[bytes] = []
         self._redated: dict[bytes, tuple[int, int]] = {}
-        self._settled: dict[bytes, Entry] = {}
+        self._settled: dict[bytes, ManifestEntry] = {}
         self._end = RunEnd.EXITED
-        self._placer = Placer(self._tree, run.job, self.report)
+        self._placer = ChangeWriter(self._tree, run.job, self.report)
         self._placed_topic = name_placed_topic(run.job, run.part)
 
     def deliver(
         self,
-        reported: Sequence[Entry],
+        reported: Sequence[ManifestEntry],
         download: Download,
         settled: Collection[bytes] = (),
         end: RunEnd = RunEnd.EXITED,
@@ -100,7 +106,7 @@ class Delivery:
         changes = self._correct_times(changes)
         # Skipping a download reveals local content, so use only versions that the seller knows.
         known = {path for path in changes if path in self._baseline.sent or path in placed}
-        files = [entry for entry in changes.values() if entry.kind is Kind.FILE]
+        files = [entry for entry in changes.values() if entry.kind is EntryKind.FILE]
         local = self._list_local_chunks(files, known)
         with (
             self._staging.stage(files, local, download) as staged,
@@ -122,7 +128,7 @@ class Delivery:
         if records:
             self._history.put(topic, records)
 
-    def keep_outside(self, files: Sequence[Entry], download: Download) -> None:
+    def keep_outside(self, files: Sequence[ManifestEntry], download: Download) -> None:
         """Save what the run wrote outside the project. It is never put in place."""
         classifier = Classifier(self._project.folder)
         folder = f"{RESULTS_FOLDER}/{self._run.name}/outside/".encode()
@@ -141,7 +147,7 @@ class Delivery:
                 saved = self._results.put_file(self._run.name, b"outside/" + path, source, is_inert)
                 self.report.remarks[saved] = _OUTSIDE
 
-    def _is_saved(self, location: bytes, entry: Entry) -> bool:
+    def _is_saved(self, location: bytes, entry: ManifestEntry) -> bool:
         spellings = (location, location + INERT_SUFFIX)
         return fingerprint(entry) in map(self._tree.read_fingerprint, spellings)
 
@@ -151,7 +157,9 @@ class Delivery:
 
     # --- before the download ----------------------------------------------------------------------
 
-    def _add_undone(self, reported: Sequence[Entry], placed: Iterable[bytes]) -> dict[bytes, Entry]:
+    def _add_undone(
+        self, reported: Sequence[ManifestEntry], placed: Iterable[bytes]
+    ) -> dict[bytes, ManifestEntry]:
         """The changes, and the reversal of those that an earlier fetch brought and are gone."""
         changes = {entry.path: entry for entry in reported}
         if self._run.part:
@@ -166,8 +174,8 @@ class Delivery:
         return changes
 
     def _drop_repositories(
-        self, changes: dict[bytes, Entry], reported: Sequence[Entry]
-    ) -> dict[bytes, Entry]:
+        self, changes: dict[bytes, ManifestEntry], reported: Sequence[ManifestEntry]
+    ) -> dict[bytes, ManifestEntry]:
         """git is a tool in a workspace, so its files are no lost results. Commits come bundled."""
         sent, job = self._baseline.sent, self._run.job
         if self._baseline.is_delivered or not is_workspace(self._history, job):
@@ -187,7 +195,7 @@ class Delivery:
                 self.report.remarks[os.path.dirname(path)] = _SUBMODULE
         return kept
 
-    def _admit(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+    def _admit(self, changes: dict[bytes, ManifestEntry]) -> dict[bytes, ManifestEntry]:
         """Drop and report the changes that no seller may make."""
         refused = self.report.refused
         changes = {x: y for x, y in changes.items() if not self._baseline.terms.is_dependency(x)}
@@ -207,7 +215,7 @@ class Delivery:
                 refused[path] = "it belongs to version control"
             elif _is_econodes(path):
                 refused[path] = "Econode keeps its own files there"
-            elif entry.kind is Kind.LINK and not self._stays_inside(entry):
+            elif entry.kind is EntryKind.LINK and not self._stays_inside(entry):
                 refused[path] = "it is a link that leads out of the folder"
             elif path in removed_links:
                 refused[path] = "the run removed your link; remove it yourself if that is right"
@@ -217,7 +225,7 @@ class Delivery:
             if path not in refused and removed_links.isdisjoint(list_parents(path))
         }
 
-    def _drop_stand_ins(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+    def _drop_stand_ins(self, changes: dict[bytes, ManifestEntry]) -> dict[bytes, ManifestEntry]:
         """The `.git` folders that Econode has made hold no results, only notes of git's script."""
         own = set(filter(self._baseline.terms.is_git_stand_in, changes))
         if commands := sorted({f"git {x}" for x in map(read_unanswered, own) if x}):
@@ -228,16 +236,16 @@ class Delivery:
             self.report.remarks[b".git"] = _GIT_STAYS
         return {path: entry for path, entry in changes.items() if path not in own}
 
-    def _drop_environments(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+    def _drop_environments(self, changes: dict[bytes, ManifestEntry]) -> dict[bytes, ManifestEntry]:
         baseline = self._baseline
         roots = find_environments(self._settled | changes, baseline.sent, baseline.terms.withheld)
         self.report.remarks |= {roots[path]: _REBUILT for path in roots.keys() & changes.keys()}
         return {path: entry for path, entry in changes.items() if path not in roots}
 
-    def _get_link_kind(self, path: bytes) -> Kind:
-        return Kind.FOLDER if is_folder(self._tree.locate(path)) else Kind.FILE
+    def _get_link_kind(self, path: bytes) -> EntryKind:
+        return EntryKind.FOLDER if is_folder(self._tree.locate(path)) else EntryKind.FILE
 
-    def _stays_inside(self, link: Entry) -> bool:
+    def _stays_inside(self, link: ManifestEntry) -> bool:
         target = link.content.removeprefix(self._project.prefix)
         # Behind a link, ".." climbs from that link's target.
         parents = list_parents(link.path) if target == link.content else []
@@ -248,9 +256,11 @@ class Delivery:
         is_plain = not target.startswith(b"/") and b".." not in parts[levels_up:]
         return is_plain and levels_up <= depth and not is_version_control(target)
 
-    def _correct_times(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+    def _correct_times(self, changes: dict[bytes, ManifestEntry]) -> dict[bytes, ManifestEntry]:
         edits = {}
-        if not self._baseline.is_delivered and any(x.kind is Kind.FILE for x in changes.values()):
+        if not self._baseline.is_delivered and any(
+            x.kind is EntryKind.FILE for x in changes.values()
+        ):
             # A job of release 0.4.0 has no list of what stayed, and a part lacks other inputs.
             seeks_new = bool(self._baseline.terms.sent_ns) and not self._run.part
             edits = times.find_edits(self._tree, self._baseline, self._is_own_work, seeks_new)
@@ -274,7 +284,7 @@ class Delivery:
             start = self._baseline.get_start(path)
         return start is not None and fingerprint(start) == local
 
-    def _list_local_chunks(self, files: list[Entry], known: set[bytes]) -> LocalChunks:
+    def _list_local_chunks(self, files: list[ManifestEntry], known: set[bytes]) -> LocalChunks:
         versions = []
         locations = {}
         for path in (entry.path for entry in files):
@@ -286,30 +296,33 @@ class Delivery:
                 locations[path] = self._tree.locate(path)
         return LocalChunks(self._project.prefix, versions, locations)
 
-    def _find_started_from(self, path: bytes) -> Held | None:
+    def _find_started_from(self, path: bytes) -> HeldChange | None:
         for held in self._results.list_at(path):
             if self._is_start(held) and self._results.is_intact(held):
                 return held
         return None
 
-    def _is_start(self, held: Held) -> bool:
+    def _is_start(self, held: HeldChange) -> bool:
         is_own = held.counts and held.seller == self._run.seller and self._results.is_own(held)
         return is_own and held.entry == self._baseline.overlay.get(held.entry.path)
 
     # --- under the lock ---------------------------------------------------------------------------
 
     def _settle(
-        self, changes: dict[bytes, Entry], staged: dict[bytes, bytes], placed: dict[bytes, bytes]
+        self,
+        changes: dict[bytes, ManifestEntry],
+        staged: dict[bytes, bytes],
+        placed: dict[bytes, bytes],
     ) -> None:
         carried = self._list_carried(changes)
         outcome = {path: held.entry for path, held in carried.items()} | changes
         sources = {path: self._results.locate(held) for path, held in carried.items()} | staged
-        judge = Judge(self._tree, self._run, self._settled | outcome, placed)
+        judge = DeliveryJudge(self._tree, self._run, self._settled | outcome, placed)
         incoming = {}
         for path, entry in sorted(outcome.items()):
             change = Incoming(entry, sources.get(path, b""), self._tree.read(path))
             if path in judge.respelled and not self._tree.has_spelling(path):
-                change.local = Entry(path, Kind.DELETED)
+                change.local = ManifestEntry(path, EntryKind.DELETED)
             if path in staged:
                 if not self._run.is_unconfirmed:
                     self._note_addition(change)
@@ -325,12 +338,12 @@ class Delivery:
         for held in filter(self._is_rival, older):
             rival = incoming.get(held.entry.path)
             if rival and fingerprint(rival.entry) != fingerprint(held.entry):
-                rival.hold = Hold.CHANGED
+                rival.hold = HoldReason.CHANGED
         self._mark_unfinished(incoming, carried, older, placed)
         judge.decide(incoming)
         if self._run.is_unconfirmed:
             for change in incoming.values():
-                change.hold = change.hold or Hold.UNKNOWN
+                change.hold = change.hold or HoldReason.UNKNOWN
         else:
             self._retire(older, incoming)
             self._set_programs_aside(incoming.values())
@@ -345,8 +358,8 @@ class Delivery:
     def _mark_unfinished(
         self,
         incoming: dict[bytes, Incoming],
-        carried: dict[bytes, Held],
-        older: list[Held],
+        carried: dict[bytes, HeldChange],
+        older: list[HeldChange],
         placed: dict[bytes, bytes],
     ) -> None:
         """Mark the changes that may be cut short, as far as they must wait for that."""
@@ -358,7 +371,7 @@ class Delivery:
         for path, change in incoming.items():
             replaces = change.local_fingerprint not in (b"", replaceable.get(path))
             if (held := judged.get(path)) and fingerprint(held.entry) == fingerprint(change.entry):
-                is_new_folder = change.entry.kind is Kind.FOLDER and not replaces
+                is_new_folder = change.entry.kind is EntryKind.FOLDER and not replaces
                 change.is_unfinished = held.is_unfinished and not is_new_folder
             elif self._end is RunEnd.RUNNING:
                 change.is_unfinished = replaces
@@ -372,7 +385,7 @@ class Delivery:
         does one that git tracks. A seller can only guess an unsent one, so that needs more proof.
         """
         held = [x for x in changes if x.hold and x.local_fingerprint and not x.is_unfinished]
-        held = [change for change in held if change.entry.kind is Kind.FILE]
+        held = [change for change in held if change.entry.kind is EntryKind.FILE]
         if not held or self._baseline.is_delivered:
             return
         from econode.project.build_folders import BuildFolders  # few deliveries need it
@@ -384,24 +397,31 @@ class Delivery:
         outdated = [
             change
             for change in held
-            if change.hold not in (Hold.CHANGED, Hold.OPEN)
+            if change.hold not in (HoldReason.CHANGED, HoldReason.OPEN)
             and change.local_fingerprint != fingerprint(change.entry)
             and change.local is not None
-            and (change.hold is not Hold.WITHHELD or change.local.modified_ns < terms.sent_ns)
+            and (change.hold is not HoldReason.WITHHELD or change.local.modified_ns < terms.sent_ns)
             and not self._tree.is_linked(change.entry.path)
-            and (marked if change.hold is Hold.WITHHELD else builds).is_program(change.entry.path)
+            and (marked if change.hold is HoldReason.WITHHELD else builds).is_program(
+                change.entry.path
+            )
             and self._tree.locate(change.entry.path) not in tracked
         ]
         for change in outdated:
-            change.local = Entry(change.entry.path, Kind.DELETED)
-        placer = Placer(self._tree, self._run.job, Report())
+            change.local = ManifestEntry(change.entry.path, EntryKind.DELETED)
+        placer = ChangeWriter(self._tree, self._run.job, DeliveryReport())
         try:
-            placer.place([Step(Entry(change.entry.path, Kind.DELETED)) for change in outdated])
+            placer.place(
+                [
+                    FileStep(ManifestEntry(change.entry.path, EntryKind.DELETED))
+                    for change in outdated
+                ]
+            )
         finally:
             self._placer.placed |= placer.placed
             self.report.set_aside.update(placer.placed)
 
-    def _list_carried(self, changes: Mapping[bytes, Entry]) -> dict[bytes, Held]:
+    def _list_carried(self, changes: Mapping[bytes, ManifestEntry]) -> dict[bytes, HeldChange]:
         """The held results that the run started from and has left as they were."""
         unchanged = self._baseline.overlay.keys() - changes.keys()
         if not self._run.part:
@@ -425,14 +445,14 @@ class Delivery:
         was_changed_by_run = (entry.mode ^ sent.mode) & stat.S_IXUSR
         return bool(has_other_mode and (was_changed_by_run or self._is_own_work(entry.path)))
 
-    def _note_permissions(self, entry: Entry) -> None:
+    def _note_permissions(self, entry: ManifestEntry) -> None:
         sent = self._baseline.sent.get(entry.path)
-        if sent and sent.kind is Kind.FILE and (sent.mode ^ entry.mode) & stat.S_IWUSR:
+        if sent and sent.kind is EntryKind.FILE and (sent.mode ^ entry.mode) & stat.S_IWUSR:
             self.report.remarks[entry.path] = "the run's chmod was not applied"
 
-    def _is_right_guess(self, change: Incoming, judge: Judge) -> bool:
+    def _is_right_guess(self, change: Incoming, judge: DeliveryJudge) -> bool:
         """Whether a file equals a withheld one, and its absence from the next run would say so."""
-        if change.entry.kind is not Kind.FILE:
+        if change.entry.kind is not EntryKind.FILE:
             return False
         if not self._baseline.terms.is_withheld(change.entry.path):
             return False
@@ -444,17 +464,19 @@ class Delivery:
         if self._run.part and appending.extends(change.source, start):
             self.report.appended[start.path] = appending.digest_addition(change.source, start)
 
-    def _handle_appends(self, change: Incoming, judge: Judge, placed: dict[bytes, bytes]) -> None:
+    def _handle_appends(
+        self, change: Incoming, judge: DeliveryJudge, placed: dict[bytes, bytes]
+    ) -> None:
         """Deal with a file that has grown both here and in the run, even by equal lines."""
         path = change.entry.path
-        if change.local is None or change.local.kind is not Kind.FILE:
+        if change.local is None or change.local.kind is not EntryKind.FILE:
             return
         if change.local_fingerprint in judge.list_expected(path):
             return
         start = self._baseline.get_start(path)
         location = self._tree.locate(path)
         is_equal = change.local_fingerprint == fingerprint(change.entry)
-        is_new_log = start.kind is Kind.DELETED and path.endswith(appending.LINE_FORMATS)
+        is_new_log = start.kind is EntryKind.DELETED and path.endswith(appending.LINE_FORMATS)
         if self._run.part and is_equal and is_new_log and self._is_own_work(path):
             self.report.remarks[path] = _ONE_KEPT
         if not (appending.extends(change.source, start) and appending.extends(location, start)):
@@ -467,9 +489,9 @@ class Delivery:
             change.is_append = True
             self.report.remarks[path] = _JOINED
         elif not self._is_own_work(path):
-            change.hold = Hold.CHANGED
+            change.hold = HoldReason.CHANGED
 
-    def _copy_time(self, change: Incoming, judge: Judge) -> None:
+    def _copy_time(self, change: Incoming, judge: DeliveryJudge) -> None:
         """Date a file that the run has rewritten with the same content. `make` goes by that."""
         assert change.local is not None
         modified_ns = change.entry.modified_ns
@@ -483,14 +505,14 @@ class Delivery:
             if not change.entry.content:
                 self._touched_markers.append(change.entry.path)
 
-    def _is_rival(self, held: Held) -> bool:
+    def _is_rival(self, held: HeldChange) -> bool:
         """Whether another run has made this held result while this one ran."""
         is_recent = held.held_ns > self._baseline.terms.sent_ns
         return (
             held.counts and is_recent and not (held.run == self._run.name or self._is_start(held))
         )
 
-    def _retire(self, older: list[Held], incoming: dict[bytes, Incoming]) -> None:
+    def _retire(self, older: list[HeldChange], incoming: dict[bytes, Incoming]) -> None:
         """Withdraw the held results that the run's changes supersede."""
         superseded = []
         outdated = []
@@ -499,20 +521,24 @@ class Delivery:
                 superseded.append(held)
             elif held.counts and held.seller == self._run.seller:
                 change = incoming.get(held.entry.path)
-                if change and change.hold is not Hold.CHANGED and not self._baseline.is_delivered:
+                if (
+                    change
+                    and change.hold is not HoldReason.CHANGED
+                    and not self._baseline.is_delivered
+                ):
                     outdated.append(held)
         if units := {held.unit for held in outdated if held.set_root}:
             outdated += [held for held in self._results.list_all() if held.unit in units]
         self._results.save(replace(held, counts=False) for held in outdated)
         self._discard(superseded)
 
-    def _discard(self, records: Collection[Held]) -> None:
+    def _discard(self, records: Collection[HeldChange]) -> None:
         """Move held results to the backups, from where an undo restores those of earlier jobs."""
         restorable = {}
         files = []
         for held in filter(self._results.is_intact, records):
             backup = b""
-            if held.entry.kind is Kind.FILE:
+            if held.entry.kind is EntryKind.FILE:
                 files.append(to_path(self._results.locate(held)))
                 backup = bytes(self._project.backups.back_up(files[-1]))
             if held.run != self._run.name:
@@ -523,7 +549,7 @@ class Delivery:
         self._results.drop(records)
 
     def _hold(
-        self, changes: list[Incoming], carried: dict[bytes, Held], placed: dict[bytes, bytes]
+        self, changes: list[Incoming], carried: dict[bytes, HeldChange], placed: dict[bytes, bytes]
     ) -> None:
         conflicts = {x.set_root or x.entry.path for x in changes if self._is_conflict(x, placed)}
         if self._end is RunEnd.RUNNING:  # no other run may start from half of a running one's file
@@ -559,18 +585,21 @@ class Delivery:
 
     def _is_conflict(self, change: Incoming, placed: dict[bytes, bytes]) -> bool:
         """Whether a held change must not count in the next run, because of a version here."""
-        if change.hold is Hold.WITHHELD and change.set_root not in self._baseline.terms.withheld:
+        if (
+            change.hold is HoldReason.WITHHELD
+            and change.set_root not in self._baseline.terms.withheld
+        ):
             return not change.is_held_if_new  # its return would tell the seller what exists here
-        if change.hold is not Hold.OPEN:
-            return change.hold is Hold.CHANGED
+        if change.hold is not HoldReason.OPEN:
+            return change.hold is HoldReason.CHANGED
         path = change.entry.path
         sent = placed.get(path, fingerprint(self._baseline.sent.get(path)))
         return change.local_fingerprint != sent
 
-    def _take(self, change: Incoming) -> Held:
+    def _take(self, change: Incoming) -> HeldChange:
         assert change.hold is not None
         run = self._run
-        held = Held(entry=change.entry, reason=change.hold, run=run.name, seller=run.seller)
+        held = HeldChange(entry=change.entry, reason=change.hold, run=run.name, seller=run.seller)
         held.held_ns = time.time_ns()
         held.token = self._history.token
         self._results.take(held, change.source, self._is_risky(change.kind))
@@ -583,12 +612,14 @@ class Delivery:
         dropped = (x.entry.path for x in changes if x.empty_fate is EmptyFate.DROPPED)
         self.report.remarks |= dict.fromkeys(dropped, _DROPPED)
         steps = [
-            Step(x.entry, x.source, x.may_execute, x.is_own_source, x.is_append, bool(x.empty_fate))
+            FileStep(
+                x.entry, x.source, x.may_execute, x.is_own_source, x.is_append, bool(x.empty_fate)
+            )
             for x in changes
             if x.empty_fate is not EmptyFate.DROPPED
         ]
         self._placer.place(steps)
-        users = (Origin.USER, Origin.RUN_THEN_USER)
+        users = (VersionOrigin.USER, VersionOrigin.RUN_THEN_USER)
         self.report.replaced |= {change.entry.path for change in changes if change.origin in users}
         for held in self.report.held:  # only now do the run's new folders exist
             parents = list_parents(held.entry.path)
@@ -605,9 +636,9 @@ def _list_bare_folders(incoming: Mapping[bytes, Incoming]) -> set[bytes]:
     return {path for path in above & incoming.keys() if not incoming[path].local_fingerprint}
 
 
-def _may_be_result(entry: Entry) -> bool:
+def _may_be_result(entry: ManifestEntry) -> bool:
     """Whether a file from outside the project is more than a tool's litter, such as `.viminfo`."""
-    if entry.kind is not Kind.FILE or not entry.content:
+    if entry.kind is not EntryKind.FILE or not entry.content:
         return False
     name = os.path.basename(entry.path)
     is_state = name.startswith(b".") and name not in HIDDEN_STORE_FILES

@@ -14,11 +14,11 @@ from msgspec.structs import replace
 
 from econode.exec.folders.local_tree import LocalTree, to_path
 from econode.exec.folders.project import Project
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 from econode.project.file_kinds import Classifier, FileKind, has_source_suffix
-from econode.project.file_sets import Store
+from econode.project.file_sets import DataStore
 from econode.project.filtering import RESULTS_FOLDER
-from econode.project.policy import Hold
+from econode.project.policy import HoldReason
 from econode.project.writing import move_file
 
 INERT_SUFFIX = b".untrusted"
@@ -29,11 +29,11 @@ _NAME_BYTES = 255
 _NAMED_BY_0_4 = 5
 
 
-class Held(msgspec.Struct, kw_only=True):
+class HeldChange(msgspec.Struct, kw_only=True):
     """One held change. Paths are relative to the project's root."""
 
-    entry: Entry
-    reason: Hold
+    entry: ManifestEntry
+    reason: HoldReason
     run: str = ""
     """The job that made the change, and for `--each` a slash and the input's number."""
     runs: list[str] = []
@@ -52,7 +52,7 @@ class Held(msgspec.Struct, kw_only=True):
     anchor: bytes = b""
     """The nearest folder that existed then. Deleting that folder deletes the result, too."""
     set_root: bytes = b""
-    store: Store | None = None
+    store: DataStore | None = None
     store_rest: bytes = b""
     """A digest of the files that belong to the run's version of the store, but are not held."""
     is_own_source: bool = False
@@ -88,14 +88,14 @@ class HeldResults:
         self._history = project.history
         self._tree = LocalTree(project, {})
 
-    def list_all(self) -> list[Held]:
+    def list_all(self) -> list[HeldChange]:
         self._migrate()
         return _decode(self._history.read(_TOPIC).values())
 
-    def list_at(self, path: bytes) -> list[Held]:
+    def list_at(self, path: bytes) -> list[HeldChange]:
         return _decode(self._history.read_prefixed(_TOPIC, path + b"\0"))
 
-    def is_own(self, held: Held) -> bool:
+    def is_own(self, held: HeldChange) -> bool:
         """Whether a change is of the acting token. Another's could run with this one's rights."""
         return (held.token or "") == self._history.token
 
@@ -108,27 +108,27 @@ class HeldResults:
             records = [held for held in self.list_all() if get_job(held.run) in tokens]
             self.save(replace(held, token=tokens[get_job(held.run)]) for held in records)
 
-    def save(self, records: Iterable[Held]) -> None:
+    def save(self, records: Iterable[HeldChange]) -> None:
         self._history.put(_TOPIC, {held.key: msgspec.msgpack.encode(held) for held in records})
 
-    def locate(self, held: Held) -> bytes:
+    def locate(self, held: HeldChange) -> bytes:
         return self._tree.locate(held.location)
 
-    def exists(self, held: Held) -> bool:
+    def exists(self, held: HeldChange) -> bool:
         return os.path.isfile(self.locate(held))
 
-    def is_intact(self, held: Held) -> bool:
+    def is_intact(self, held: HeldChange) -> bool:
         if not self.exists(held):
             return False
-        return held.entry.kind is not Kind.FILE or self._read_stamp(held) == held.stamp
+        return held.entry.kind is not EntryKind.FILE or self._read_stamp(held) == held.stamp
 
-    def _read_stamp(self, held: Held) -> tuple[int, int]:
+    def _read_stamp(self, held: HeldChange) -> tuple[int, int]:
         status = os.lstat(self.locate(held))
         return status.st_size, status.st_mtime_ns
 
-    def take(self, held: Held, source: bytes, is_inert: bool) -> None:
+    def take(self, held: HeldChange, source: bytes, is_inert: bool) -> None:
         """Move a change's downloaded file into the results folder, and note where it is."""
-        if held.entry.kind is Kind.FILE:
+        if held.entry.kind is EntryKind.FILE:
             held.location = self.put_file(held.run, held.entry.path, source, is_inert)
             held.stamp = self._read_stamp(held)
         else:
@@ -145,7 +145,11 @@ class HeldResults:
         location = folder + path + suffix
         is_too_long = len(os.path.basename(location)) > _NAME_BYTES
         is_taken = path.startswith(_MARKER) or self._tree.exists(location)
-        if is_too_long or is_taken or self._tree.is_obstructed(Entry(location, Kind.FILE), ()):
+        if (
+            is_too_long
+            or is_taken
+            or self._tree.is_obstructed(ManifestEntry(location, EntryKind.FILE), ())
+        ):
             tag = hashlib.sha256(path + source).hexdigest()[:12].encode()
             name = os.fsencode(os.fsdecode(os.path.basename(path))[-50:])
             location = folder + tag + b"-" + name + suffix
@@ -167,10 +171,10 @@ class HeldResults:
         os.makedirs(self._tree.locate(folder), exist_ok=True)
         return folder
 
-    def drop(self, records: Collection[Held]) -> None:
+    def drop(self, records: Collection[HeldChange]) -> None:
         """Forget changes whose files have been moved away, and remove the emptied folders."""
         self._history.forget(_TOPIC, [held.key for held in records])
-        if markers := {held.location for held in records if held.entry.kind is not Kind.FILE}:
+        if markers := {held.location for held in records if held.entry.kind is not EntryKind.FILE}:
             for marker in markers - {held.location for held in self.list_all()}:
                 to_path(self._tree.locate(marker)).unlink(missing_ok=True)
         folders = {parent for held in records for parent in list_parents(held.location)}
@@ -186,20 +190,22 @@ class HeldResults:
             records = [self._convert(location, data) for location, data in stored.items()]
             for held in records:
                 held.is_named |= len(records) <= _NAMED_BY_0_4
-            had_files = any(held.entry.kind is Kind.FILE for held in records)
+            had_files = any(held.entry.kind is EntryKind.FILE for held in records)
             is_deleted = had_files and not self._tree.exists(f"{RESULTS_FOLDER}/{job}".encode())
             if not is_deleted:
                 for held in records:
-                    if held.entry.kind is not Kind.FILE:
+                    if held.entry.kind is not EntryKind.FILE:
                         self.take(held, b"", is_inert=False)
                 self.save(records)
             self._history.forget(topic)
 
-    def _convert(self, location: bytes, data: bytes) -> Held:
-        entry = msgspec.msgpack.decode(data, type=Entry)
+    def _convert(self, location: bytes, data: bytes) -> HeldChange:
+        entry = msgspec.msgpack.decode(data, type=ManifestEntry)
         run = os.fsdecode(b"/".join(location.split(b"/")[1 : -1 - entry.path.count(b"/")]))
         local = self._tree.read_fingerprint(entry.path)
-        held = Held(entry=entry, reason=Hold.OPAQUE, run=run, runs=[run], location=location)
+        held = HeldChange(
+            entry=entry, reason=HoldReason.OPAQUE, run=run, runs=[run], location=location
+        )
         held.sent = held.local = local
         held.counts = True
         name = os.fsdecode(entry.path)
@@ -207,9 +213,9 @@ class HeldResults:
         is_users = local not in (b"", self._history.get("delivered", entry.path))
         if kind is FileKind.CODE or has_source_suffix(name):
             held.is_own_source = is_users
-            held.reason = Hold.OWN_SOURCE if is_users else Hold.CODE
+            held.reason = HoldReason.OWN_SOURCE if is_users else HoldReason.CODE
         elif is_users:  # the record does not say whether the run had seen this version
-            held.reason = Hold.CHANGED
+            held.reason = HoldReason.CHANGED
             held.is_named = True
         if self.exists(held):
             held.stamp = self._read_stamp(held)
@@ -220,19 +226,21 @@ def get_job(run: str) -> str:
     return run.partition("/")[0]
 
 
-def group_by_unit(records: Iterable[Held]) -> list[list[Held]]:
-    units: dict[tuple[str, bytes], list[Held]] = {}
+def group_by_unit(records: Iterable[HeldChange]) -> list[list[HeldChange]]:
+    units: dict[tuple[str, bytes], list[HeldChange]] = {}
     for held in records:
         units.setdefault(held.unit, []).append(held)
     return list(units.values())
 
 
-def _decode(values: Iterable[bytes]) -> list[Held]:
-    return [msgspec.msgpack.decode(value, type=Held) for value in values]
+def _decode(values: Iterable[bytes]) -> list[HeldChange]:
+    return [msgspec.msgpack.decode(value, type=HeldChange) for value in values]
 
 
-def list_paths(records: Collection[Held]) -> set[bytes]:
+def list_paths(records: Collection[HeldChange]) -> set[bytes]:
     """The paths of held changes, without the folders that their files imply."""
     paths = {held.entry.path for held in records}
-    files = {held.entry.path for held in records if held.entry.kind in (Kind.FILE, Kind.LINK)}
+    files = {
+        held.entry.path for held in records if held.entry.kind in (EntryKind.FILE, EntryKind.LINK)
+    }
     return files | (paths - {parent for path in paths for parent in list_parents(path)})

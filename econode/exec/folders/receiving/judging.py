@@ -24,12 +24,12 @@ from econode.exec.folders.local_tree import (
 )
 from econode.exec.folders.receiving.approvals import Approvals, find_place
 from econode.exec.folders.receiving.placing import name_undo_topic
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 from econode.project import file_kinds
 from econode.project.build_state import list_bound_state
 from econode.project.file_kinds import Classifier, FileKind
-from econode.project.file_sets import FileSets, Store, remove_journal_suffix
-from econode.project.policy import Approval, Change, Hold, Origin, Rights, judge
+from econode.project.file_sets import DataStore, FileSets, remove_journal_suffix
+from econode.project.policy import Approval, FileChange, HoldReason, Rights, VersionOrigin, judge
 from econode.project.repository import TrackedPaths
 from econode.project.saved_models import ModelFinder, name_set
 
@@ -55,24 +55,25 @@ class RunEnd(Enum):
 class Incoming:
     """A change that differs from this machine's `local` version, with its file at `source`.
 
-    `Judge` fills in the fields from `kind` on, and the `hold`. One that is already set stays.
+    `DeliveryJudge` fills in the fields from `kind` on, and the `hold`. One that is already set
+    stays.
     """
 
-    entry: Entry
+    entry: ManifestEntry
     source: bytes
-    local: Entry | None
-    hold: Hold | None = None
+    local: ManifestEntry | None
+    hold: HoldReason | None = None
     is_append: bool = False
     is_unfinished: bool = False
     kind: FileKind = FileKind.DATA
-    origin: Origin = Origin.ABSENT
+    origin: VersionOrigin = VersionOrigin.ABSENT
     is_own_source: bool = False
     replaces_result: bool = False
     is_held_if_new: bool = False
     is_bound: bool = False
     may_execute: bool = False
     set_root: bytes = b""
-    store: Store | None = None
+    store: DataStore | None = None
     store_rest: bytes = b""
     empty_fate: EmptyFate | None = None
 
@@ -82,7 +83,7 @@ class Incoming:
 
 
 @dataclass(frozen=True)
-class Run:
+class DeliveredRun:
     """One run of a `job`, which is named by the start of its id. `--each` has several parts."""
 
     job: str
@@ -98,7 +99,7 @@ class Run:
         return f"{self.job}/{self.part}" if self.part else self.job
 
 
-class Judge:
+class DeliveryJudge:
     """Judges one delivery. `placed` has the fingerprints that earlier fetches of the run wrote.
 
     Methods raise OSError.
@@ -107,8 +108,8 @@ class Judge:
     def __init__(
         self,
         tree: LocalTree,
-        run: Run,
-        changes: Mapping[bytes, Entry],
+        run: DeliveredRun,
+        changes: Mapping[bytes, ManifestEntry],
         placed: Mapping[bytes, bytes],
     ) -> None:
         self._tree = tree
@@ -153,8 +154,12 @@ class Judge:
 
     def decide(self, incoming: dict[bytes, Incoming]) -> None:
         reshaped = {path for path, change in incoming.items() if _changes_shape(change)}
-        folders = {path for path, change in incoming.items() if change.entry.kind is Kind.FOLDER}
-        deleted = {path for path, change in incoming.items() if change.entry.kind is Kind.DELETED}
+        folders = {
+            path for path, change in incoming.items() if change.entry.kind is EntryKind.FOLDER
+        }
+        deleted = {
+            path for path, change in incoming.items() if change.entry.kind is EntryKind.DELETED
+        }
         making_way = folders | deleted
         for change in incoming.values():
             self._assign_set(change, reshaped)
@@ -170,39 +175,39 @@ class Judge:
 
     # --- one change -------------------------------------------------------------------------------
 
-    def _find_conflict(self, change: Incoming, making_way: set[bytes]) -> Hold | None:
+    def _find_conflict(self, change: Incoming, making_way: set[bytes]) -> HoldReason | None:
         path = change.entry.path
         withheld = self._terms.withheld
         if change.set_root in withheld and self._tree.exists(change.set_root):
-            return Hold.WITHHELD
+            return HoldReason.WITHHELD
         is_expected = change.local_fingerprint in self.list_expected(path)
         if is_expected and not self._tree.is_obstructed(change.entry, making_way):
             return None
         return self._name_conflict(path)
 
-    def _name_conflict(self, path: bytes) -> Hold:
-        return Hold.WITHHELD if self._terms.is_withheld(path) else Hold.CHANGED
+    def _name_conflict(self, path: bytes) -> HoldReason:
+        return HoldReason.WITHHELD if self._terms.is_withheld(path) else HoldReason.CHANGED
 
-    def apply_policy(self, change: Incoming) -> Hold | None:
+    def apply_policy(self, change: Incoming) -> HoldReason | None:
         """Classify a change, and return why the seller's rights do not cover it."""
         path = change.entry.path
         change.origin = self._find_origin(path, change.local_fingerprint)
         change.kind = new_kind = self._classify(change.entry, change.source)
-        if change.local is not None and change.origin is not Origin.ABSENT:
+        if change.local is not None and change.origin is not VersionOrigin.ABSENT:
             self._classify_local(change, change.local)
         approval = self._approvals.get(path)
         if approval is Approval.GENERATED_CODE and self._joins_users_folder(change):
             approval = Approval.RESULTS
         database = remove_journal_suffix(path)
         is_journal = database != path and self._tree.exists(database)
-        if is_journal and change.origin in (Origin.ABSENT, Origin.RUN):
+        if is_journal and change.origin in (VersionOrigin.ABSENT, VersionOrigin.RUN):
             # Even a new journal rewrites its database, once that is opened.
             change.origin = self._find_origin(database, self._tree.read_fingerprint(database))
-        facts = Change(
+        facts = FileChange(
             change.kind,
             change.origin,
             # A journal disappears whenever its database is closed.
-            is_deletion=change.entry.kind is Kind.DELETED and not is_journal,
+            is_deletion=change.entry.kind is EntryKind.DELETED and not is_journal,
             is_own_source=change.is_own_source,
             replaces_result=change.replaces_result,
             is_linked=self._tree.is_linked(path),
@@ -210,13 +215,13 @@ class Judge:
         is_output = (path + b"/").startswith(tuple(self._terms.outputs))
         change.may_execute = self._run.is_trusted or approval is not Approval.NONE
         rights = Rights(self._run.is_trusted, is_output, self._terms.may_replace_data, approval)
-        is_doubtful = judge(Change(new_kind, Origin.ABSENT), rights) is not None
+        is_doubtful = judge(FileChange(new_kind, VersionOrigin.ABSENT), rights) is not None
         change.is_held_if_new = is_doubtful and not _must_drop(change.entry, new_kind)
         return judge(facts, rights)
 
     def _joins_users_folder(self, change: Incoming) -> bool:
         """Whether a new file would lie among the user's own, where tools may pick it up."""
-        if change.origin is not Origin.ABSENT:
+        if change.origin is not VersionOrigin.ABSENT:
             return False
         path = change.entry.path
         place = find_place(path, self._terms.working_folder)
@@ -231,25 +236,25 @@ class Judge:
             file_kinds.has_source_suffix(os.fsdecode(x)) and self._is_users(x) for x in paths
         )
 
-    def _find_origin(self, path: bytes, local_fingerprint: bytes) -> Origin:
+    def _find_origin(self, path: bytes, local_fingerprint: bytes) -> VersionOrigin:
         # What came only because it was empty gives the seller no right to fill it.
         if not local_fingerprint or local_fingerprint == self._history.get(EMPTY_TOPIC, path):
-            return Origin.ABSENT
+            return VersionOrigin.ABSENT
         delivered = self._history.get("delivered", path)
         if not delivered:
-            return Origin.USER
-        return Origin.RUN if delivered == local_fingerprint else Origin.RUN_THEN_USER
+            return VersionOrigin.USER
+        return VersionOrigin.RUN if delivered == local_fingerprint else VersionOrigin.RUN_THEN_USER
 
-    def _classify(self, entry: Entry, location: bytes) -> FileKind:
-        if entry.kind is Kind.DELETED:
+    def _classify(self, entry: ManifestEntry, location: bytes) -> FileKind:
+        if entry.kind is EntryKind.DELETED:
             return FileKind.DATA
-        content = to_path(location) if entry.kind is Kind.FILE else None
+        content = to_path(location) if entry.kind is EntryKind.FILE else None
         kind = self._classifier.classify(os.fsdecode(entry.path), content)
-        return max(kind, FileKind.OPAQUE) if entry.kind is Kind.LINK else kind
+        return max(kind, FileKind.OPAQUE) if entry.kind is EntryKind.LINK else kind
 
-    def _classify_local(self, change: Incoming, local: Entry) -> None:
+    def _classify_local(self, change: Incoming, local: ManifestEntry) -> None:
         location = self._tree.locate(local.path)
-        are_files = local.kind is Kind.FILE and change.entry.kind is Kind.FILE
+        are_files = local.kind is EntryKind.FILE and change.entry.kind is EntryKind.FILE
         is_notebook = are_files and local.path.endswith(b".ipynb")
         if is_notebook and file_kinds.have_same_cells(to_path(location), to_path(change.source)):
             change.kind = FileKind.OPAQUE  # it was only executed
@@ -257,16 +262,16 @@ class Judge:
             return
         local_kind = self._classify(local, location)
         change.kind = max(change.kind, local_kind)
-        store = self._users_sets.find_store(local.path, local.kind is Kind.FOLDER)
+        store = self._users_sets.find_store(local.path, local.kind is EntryKind.FOLDER)
         change.replaces_result = local_kind is FileKind.OPAQUE or store is not None
-        if change.origin is not Origin.RUN and local.kind is not Kind.FOLDER:
+        if change.origin is not VersionOrigin.RUN and local.kind is not EntryKind.FOLDER:
             change.is_own_source = self._is_source(local, local_kind, store)
 
-    def _is_source(self, local: Entry, kind: FileKind, store: Store | None) -> bool:
+    def _is_source(self, local: ManifestEntry, kind: FileKind, store: DataStore | None) -> bool:
         name = os.fsdecode(local.path)
         if kind is FileKind.CODE or (kind > FileKind.DATA and file_kinds.has_source_suffix(name)):
             return True
-        if local.kind is not Kind.FILE or store is not None:
+        if local.kind is not EntryKind.FILE or store is not None:
             return False
         # No list has all languages. Tracked text counts unless programs usually write its format.
         is_unlisted = kind is FileKind.UNKNOWN and not file_kinds.has_report_suffix(name)
@@ -282,18 +287,18 @@ class Judge:
     def respelled(self) -> set[bytes]:
         """The old and new paths of renames that this file system does not tell from no change."""
         entries = self._changes.values()
-        deleted = {fold_case(entry.path) for entry in entries if entry.kind is Kind.DELETED}
+        deleted = {fold_case(entry.path) for entry in entries if entry.kind is EntryKind.DELETED}
         if not deleted:
             return set()
-        twins = deleted & {fold_case(x.path) for x in entries if x.kind is not Kind.DELETED}
+        twins = deleted & {fold_case(x.path) for x in entries if x.kind is not EntryKind.DELETED}
         if not (twins and self._tree.ignores_case):
             return set()
         return {path for path in self._changes if fold_case(path) in twins}
 
     def _assign_set(self, change: Incoming, reshaped: set[bytes]) -> None:
         path = change.entry.path
-        was_folder = change.local is not None and change.local.kind is Kind.FOLDER
-        is_folder = was_folder or change.entry.kind is Kind.FOLDER
+        was_folder = change.local is not None and change.local.kind is EntryKind.FOLDER
+        is_folder = was_folder or change.entry.kind is EntryKind.FOLDER
         change.store = self._sets.find_store(path, is_folder)
         roots = [fold_case(x) for x in (path, *list_parents(path)) if x in self.respelled]
         roots += reshaped.intersection((path, *list_parents(path)))
@@ -308,9 +313,9 @@ class Judge:
         empty = {
             path
             for path, change in incoming.items()
-            if change.hold in (Hold.CODE, Hold.OPAQUE, Hold.UNKNOWN)
+            if change.hold in (HoldReason.CODE, HoldReason.OPAQUE, HoldReason.UNKNOWN)
             and _is_empty(change.entry)
-            and change.origin is Origin.ABSENT
+            and change.origin is VersionOrigin.ABSENT
             and not (change.store or self._tree.is_linked(path))
         }
         others = [x for path, x in incoming.items() if x.hold and path not in empty]
@@ -326,25 +331,27 @@ class Judge:
 
     def _hold_bound_state(self, incoming: dict[bytes, Incoming]) -> None:
         """Keep a build's state for the seller's later runs, however far the seller is trusted."""
-        sources = {x: y.source if y.entry.kind is Kind.FILE else b"" for x, y in incoming.items()}
+        sources = {
+            x: y.source if y.entry.kind is EntryKind.FILE else b"" for x, y in incoming.items()
+        }
         for path in list_bound_state(sources, self._exists_anywhere):
             change = incoming[path]
-            change.hold = change.hold or Hold.UNKNOWN
+            change.hold = change.hold or HoldReason.UNKNOWN
             change.is_bound = True
             change.set_root = b""  # the build's products in the same hidden folder may still come
             change.empty_fate = None
 
     def _hold_twins(self, incoming: dict[bytes, Incoming]) -> None:
         """Hold all but one of the new paths that would be the same file here."""
-        first_kinds: dict[bytes, Kind] = {}
+        first_kinds: dict[bytes, EntryKind] = {}
         for path, change in incoming.items():
-            if change.hold or change.entry.kind is Kind.DELETED:
+            if change.hold or change.entry.kind is EntryKind.DELETED:
                 continue
             folded = fold_case(path)
-            are_folders = first_kinds.get(folded) is change.entry.kind is Kind.FOLDER
+            are_folders = first_kinds.get(folded) is change.entry.kind is EntryKind.FOLDER
             clashes = folded in first_kinds and not are_folders
             if clashes and self._tree.ignores_case:
-                change.hold = Hold.CHANGED
+                change.hold = HoldReason.CHANGED
             first_kinds.setdefault(folded, change.entry.kind)
 
     def _hold_whole_models(self, incoming: dict[bytes, Incoming]) -> None:
@@ -352,7 +359,7 @@ class Judge:
         overlay = self._baseline.overlay
         # The overlay and a workspace's earlier steps may have left files waiting.
         final = {**overlay, **self._changes}
-        files = [path for path, entry in final.items() if entry.kind is not Kind.FOLDER]
+        files = [path for path, entry in final.items() if entry.kind is not EntryKind.FOLDER]
 
         def is_held(path: bytes) -> bool:
             if path in incoming:
@@ -369,10 +376,10 @@ class Judge:
             if any(map(is_held, (*model.members, *own))):
                 for change in members:
                     change.set_root = name_set(model.folder)
-                    change.hold = change.hold or Hold.SET
+                    change.hold = change.hold or HoldReason.SET
 
     def _check_stores_and_open_files(self, incoming: dict[bytes, Incoming]) -> None:
-        by_store = defaultdict[Store, list[Incoming]](list)
+        by_store = defaultdict[DataStore, list[Incoming]](list)
         for change in incoming.values():
             if change.store:
                 by_store[change.store].append(change)
@@ -385,16 +392,16 @@ class Judge:
             digest = digest_files(final)
             hold = self._compare_rest(store, final, set(members[store]) - incoming.keys())
             if not open_paths.isdisjoint(members[store]):
-                hold = Hold.OPEN
+                hold = HoldReason.OPEN
             for change in changes:
                 change.store_rest = digest
                 change.hold = hold or change.hold
         for path in open_paths & incoming.keys():
-            incoming[path].hold = Hold.OPEN
+            incoming[path].hold = HoldReason.OPEN
 
     def _compare_rest(
-        self, store: Store, final: dict[bytes, bytes], local_paths: set[bytes]
-    ) -> Hold | None:
+        self, store: DataStore, final: dict[bytes, bytes], local_paths: set[bytes]
+    ) -> HoldReason | None:
         """Find a conflict among the files of a store that this delivery would leave as they are."""
         for path in sorted(final.keys() | local_paths):
             local = self._tree.read_fingerprint(path)
@@ -406,14 +413,14 @@ class Judge:
                 return self._name_conflict(path)
         return None
 
-    def _get_final(self, path: bytes) -> Entry:
+    def _get_final(self, path: bytes) -> ManifestEntry:
         return self._changes.get(path) or self._baseline.get_start(path)
 
-    def _list_final(self, store: Store) -> dict[bytes, Entry]:
+    def _list_final(self, store: DataStore) -> dict[bytes, ManifestEntry]:
         """The files of a store as the run has left it."""
         paths = store.files or self._paths_by_folder[store.root]
         entries = (self._get_final(path) for path in paths if is_member(store, path))
-        return {entry.path: entry for entry in entries if entry.kind is not Kind.FOLDER}
+        return {entry.path: entry for entry in entries if entry.kind is not EntryKind.FOLDER}
 
     @cached_property
     def _paths_by_folder(self) -> dict[bytes, list[bytes]]:
@@ -424,37 +431,37 @@ class Judge:
         return paths_by_folder
 
 
-def _is_empty(entry: Entry) -> bool:
-    return entry.kind in (Kind.FILE, Kind.FOLDER) and not entry.content
+def _is_empty(entry: ManifestEntry) -> bool:
+    return entry.kind in (EntryKind.FILE, EntryKind.FOLDER) and not entry.content
 
 
-def _must_drop(entry: Entry, kind: FileKind) -> bool:
-    if entry.kind is Kind.FOLDER:
+def _must_drop(entry: ManifestEntry, kind: FileKind) -> bool:
+    if entry.kind is EntryKind.FOLDER:
         return kind is FileKind.CODE
     return _is_empty(entry) and file_kinds.matters_when_empty(os.fsdecode(entry.path), kind)
 
 
 def _changes_shape(change: Incoming) -> bool:
     """Whether a folder replaces a file or a link, or the reverse."""
-    kinds = {change.entry.kind, change.local.kind if change.local else Kind.FILE}
-    return len(kinds) == 2 and Kind.FOLDER in kinds and Kind.DELETED not in kinds
+    kinds = {change.entry.kind, change.local.kind if change.local else EntryKind.FILE}
+    return len(kinds) == 2 and EntryKind.FOLDER in kinds and EntryKind.DELETED not in kinds
 
 
 def _hold_unfinished(incoming: dict[bytes, Incoming]) -> None:
     for change in incoming.values():
         if change.is_unfinished and change.empty_fate is not EmptyFate.DROPPED:
-            change.hold = change.hold or Hold.UNKNOWN
+            change.hold = change.hold or HoldReason.UNKNOWN
 
 
 def _hold_whole_sets(incoming: dict[bytes, Incoming]) -> None:
     broken = {change.set_root for change in incoming.values() if change.hold and change.set_root}
     for change in incoming.values():
         if change.set_root in broken:
-            change.hold = change.hold or Hold.SET
+            change.hold = change.hold or HoldReason.SET
     # A folder cannot be deleted before its content.
     held_paths = [path for path, change in incoming.items() if change.hold]
     for folder in incoming.keys() & {
         parent for path in held_paths for parent in list_parents(path)
     }:
-        if incoming[folder].entry.kind is Kind.DELETED:
-            incoming[folder].hold = incoming[folder].hold or Hold.SET
+        if incoming[folder].entry.kind is EntryKind.DELETED:
+            incoming[folder].hold = incoming[folder].hold or HoldReason.SET

@@ -10,13 +10,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache
 
-from econode.exec.folders.baseline import Terms
+from econode.exec.folders.baseline import JobCircumstances
 from econode.exec.folders.history import LEFT_THERE_TOPIC
 from econode.exec.folders.local_tree import LocalTree, fingerprint, is_folder
 from econode.exec.folders.project import Project
-from econode.exec.folders.receiving.held import Held, get_job
+from econode.exec.folders.receiving.held import HeldChange, get_job
 from econode.exec.folders.receiving.placing import name_undo_topic
-from econode.exec.formats.manifest import Entry, Kind, count_bytes, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, count_bytes, list_parents
 from econode.project.build_folders import BuildFolders
 from econode.project.saved_models import may_be_checkpoint
 from econode.text.patterns import compile_later
@@ -44,7 +44,7 @@ def _drop_numbers(path: bytes) -> bytes:
 class OutdatedFiles:
     """Looks at one moment of a project. Methods raise OSError or Problem."""
 
-    def __init__(self, project: Project, terms: Terms) -> None:
+    def __init__(self, project: Project, terms: JobCircumstances) -> None:
         self._project = project
         self._tree = LocalTree(project, terms.links)
         self._builds = BuildFolders(self._tree.locate, terms.working_folder)
@@ -54,7 +54,7 @@ class OutdatedFiles:
         self._index = cache(self._index_folder)
         self._has_kin = cache(self._search_kin)
 
-    def is_needed(self, held: Held) -> bool:
+    def is_needed(self, held: HeldChange) -> bool:
         """Whether a later step on this machine may look for a held change."""
         if held.is_bound or held.is_undone or held.is_replaced_by_edit:
             return False
@@ -72,17 +72,17 @@ class OutdatedFiles:
         )
         return is_new_in_series or not self._left_there.isdisjoint(places)
 
-    def list_inside(self, records: Iterable[Held]) -> set[bytes]:
+    def list_inside(self, records: Iterable[HeldChange]) -> set[bytes]:
         """The paths of the held changes for which old files would pass."""
         return {x.entry.path for x in records if self.is_needed(x) and self._is_outdated(x)}
 
-    def _is_outdated(self, held: Held) -> bool:
+    def _is_outdated(self, held: HeldChange) -> bool:
         entry, path = held.entry, held.entry.path
         if self._tree.exists(path):
             if is_folder(self._tree.locate(path)):  # its files speak for it
-                return entry.kind in (Kind.FILE, Kind.LINK)
+                return entry.kind in (EntryKind.FILE, EntryKind.LINK)
             return self._tree.read_fingerprint(path) != fingerprint(entry)
-        if entry.kind not in (Kind.FILE, Kind.LINK):
+        if entry.kind not in (EntryKind.FILE, EntryKind.LINK):
             return False
         *folders, name = path.split(b"/")
         # Programs name their folders by a counter, the time or chance: run2, 2027-01-08, 3f9a.
@@ -112,7 +112,7 @@ class OutdatedFiles:
                     index[key].append(path)
         return index
 
-    def list_outside(self, results: Mapping[bytes, Entry | None]) -> set[bytes]:
+    def list_outside(self, results: Mapping[bytes, ManifestEntry | None]) -> set[bytes]:
         """The locations outside the project at which this machine has other files than the run
         has left. `results` has each by the seller's name, with None if it was discarded.
 
@@ -131,7 +131,7 @@ class OutdatedFiles:
             if not self._is_left_there(location) and self._has_other(location, entry)
         }
 
-    def _has_other(self, location: bytes, entry: Entry | None) -> bool:
+    def _has_other(self, location: bytes, entry: ManifestEntry | None) -> bool:
         if entry is None or not os.path.isfile(location):
             return os.path.exists(location)
         if os.path.getsize(location) != count_bytes(entry.recipe):

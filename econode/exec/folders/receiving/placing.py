@@ -15,8 +15,8 @@ import msgspec
 
 from econode.exec.folders.history import EMPTY_TOPIC
 from econode.exec.folders.local_tree import LocalTree, fingerprint, is_folder, to_path
-from econode.exec.folders.receiving.held import Held
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.folders.receiving.held import HeldChange
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.machine.syncing import sync_path
 from econode.project.file_sets import remove_journal_suffix
 from econode.project.filtering import CACHE_NAMES
@@ -37,17 +37,17 @@ UMASK = _read_umask()
 
 
 @dataclass
-class Report:
+class DeliveryReport:
     """What a delivery, an acceptance or an undo has done. Paths are relative to the root."""
 
-    applied: list[Entry] = field(default_factory=list)
+    applied: list[ManifestEntry] = field(default_factory=list)
     replaced: set[bytes] = field(default_factory=set)
     """The applied paths at which the user's own version was replaced."""
-    rewritten: list[Entry] = field(default_factory=list)
+    rewritten: list[ManifestEntry] = field(default_factory=list)
     """The files that the run has written with the content which they have here."""
     appended: dict[bytes, list[bytes]] = field(default_factory=dict)
     """The digests of the lines that one run of a sweep has added to a file which it found."""
-    held: list[Held] = field(default_factory=list)
+    held: list[HeldChange] = field(default_factory=list)
     refused: dict[bytes, str] = field(default_factory=dict)
     """Why a change was neither applied nor newly held."""
     remarks: dict[bytes, Text] = field(default_factory=dict)
@@ -55,12 +55,12 @@ class Report:
     discarded: set[bytes] = field(default_factory=set)
     lost: set[bytes] = field(default_factory=set)
     """These two hold the seller's names for temporary files, and for results beyond a limit."""
-    outside: dict[bytes, Entry] = field(default_factory=dict)
+    outside: dict[bytes, ManifestEntry] = field(default_factory=dict)
     """The files that the run has written outside the project, by their locations there."""
     set_aside: set[bytes] = field(default_factory=set)
     """The outdated programs that were moved to the backups, since their successors are held."""
 
-    def add(self, other: "Report") -> None:
+    def add(self, other: "DeliveryReport") -> None:
         self.applied += other.applied
         self.replaced |= other.replaced
         self.rewritten += other.rewritten
@@ -73,10 +73,10 @@ class Report:
         self.set_aside |= other.set_aside
 
 
-class Step(NamedTuple):
+class FileStep(NamedTuple):
     """One change to apply, with its file at `source`."""
 
-    entry: Entry
+    entry: ManifestEntry
     source: bytes = b""
     may_execute: bool = True
     is_own_source: bool = False
@@ -90,7 +90,7 @@ class Step(NamedTuple):
 class Former(msgspec.Struct, array_like=True):
     """A path before a job changed it. `content` is a file's backup, or a link's target."""
 
-    kind: Kind
+    kind: EntryKind
     content: bytes
     delivered: bytes
     """The path's former value in the history's topic `delivered`."""
@@ -118,10 +118,10 @@ def name_unexecutable_topic(job: str) -> str:
     return f"job {job} unexecutable"
 
 
-class Placer:
+class ChangeWriter:
     """Applies the changes of one job. The caller has the folder's lock. Methods raise OSError."""
 
-    def __init__(self, tree: LocalTree, job: str, report: Report) -> None:
+    def __init__(self, tree: LocalTree, job: str, report: DeliveryReport) -> None:
         self._tree = tree
         self._history = tree.project.history
         self._topic = name_undo_topic(job)
@@ -130,7 +130,7 @@ class Placer:
         self.placed: dict[bytes, bytes] = {}
         """The fingerprint of each path that has been written."""
 
-    def place(self, steps: Collection[Step]) -> None:
+    def place(self, steps: Collection[FileStep]) -> None:
         journal = {step.entry.path: self._make_journal_entry(step) for step in steps}
         self._history.put(self._topic, journal | self._back_up_databases(journal))
         results = [step.entry.path for step in steps if not self._stays_users(step)]
@@ -143,7 +143,7 @@ class Placer:
             self._history.put(EMPTY_TOPIC, came_empty)
             self._history.put("delivered", delivered)
 
-    def _stays_users(self, step: Step) -> bool:
+    def _stays_users(self, step: FileStep) -> bool:
         """Whether a path is the user's source code, or a notebook that a run has only executed."""
         path = step.entry.path
         if not path.endswith(b".ipynb"):
@@ -155,12 +155,16 @@ class Placer:
         entries = {}
         for path in set(map(remove_journal_suffix, paths)).difference(paths):
             local = self._tree.read(path)
-            if local is not None and local.kind is Kind.FILE and self.read_former(path) is None:
+            if (
+                local is not None
+                and local.kind is EntryKind.FILE
+                and self.read_former(path) is None
+            ):
                 copy = self._tree.project.backups.back_up(
                     to_path(self._tree.locate(path)), stays=True
                 )
                 delivered = self._history.get("delivered", path) or b""
-                former = Former(Kind.FILE, bytes(copy), delivered, fingerprint(local))
+                former = Former(EntryKind.FILE, bytes(copy), delivered, fingerprint(local))
                 entries[path] = msgspec.msgpack.encode(former)
         return entries
 
@@ -168,9 +172,9 @@ class Placer:
         stored = self._history.get(self._topic, path)
         return msgspec.msgpack.decode(stored, type=Former) if stored else None
 
-    def _make_journal_entry(self, step: Step) -> bytes:
+    def _make_journal_entry(self, step: FileStep) -> bytes:
         path = step.entry.path
-        if step.entry.kind is Kind.FILE and self._tree.exists(path):
+        if step.entry.kind is EntryKind.FILE and self._tree.exists(path):
             sync_path(to_path(step.source))
         # An undo goes back to before the job's first write, unless the user has written since.
         former = self.read_former(path)
@@ -184,26 +188,26 @@ class Placer:
     def back_up(self, path: bytes) -> Former:
         location = self._tree.locate(path)
         if not os.path.lexists(location) or self._tree.is_behind_link(path):
-            return Former(Kind.DELETED, b"", b"")
+            return Former(EntryKind.DELETED, b"", b"")
         delivered = self._history.get("delivered", path) or b""
         if os.path.islink(location):
-            return Former(Kind.LINK, os.readlink(location), delivered)
+            return Former(EntryKind.LINK, os.readlink(location), delivered)
         if os.path.isdir(location):
-            return Former(Kind.FOLDER, b"", delivered)
+            return Former(EntryKind.FOLDER, b"", delivered)
         if os.stat(location).st_nlink > 1:
             self._report.remarks[path] = "its other hard links keep the old content"
         return Former(
-            Kind.FILE, bytes(self._tree.project.backups.back_up(to_path(location))), delivered
+            EntryKind.FILE, bytes(self._tree.project.backups.back_up(to_path(location))), delivered
         )
 
-    def apply(self, steps: Iterable[Step]) -> None:
+    def apply(self, steps: Iterable[FileStep]) -> None:
         """Write changes whose paths have been backed up."""
         for step in sorted(steps, key=_order):
             path = step.entry.path
             # The last check, since an earlier step may have made a link under another spelling.
             if self._tree.is_behind_link(path):
                 self._report.refused[path] = "a folder above it is a link here"
-            elif step.entry.kind is Kind.DELETED and not self._tree.exists(path):
+            elif step.entry.kind is EntryKind.DELETED and not self._tree.exists(path):
                 self.placed[path] = b""
             elif self._tree.is_below_file(path):
                 self._report.refused[path] = "a folder above it is a file here"
@@ -211,39 +215,39 @@ class Placer:
                 self._write(step)
                 self.placed[path] = fingerprint(step.entry)
 
-    def _clear(self, entry: Entry) -> bool:
+    def _clear(self, entry: ManifestEntry) -> bool:
         """Remove what a rename cannot replace. False if a folder must stay."""
         target = self._tree.locate(entry.path)
         if not os.path.lexists(target):
             return True
         if not is_folder(target):
-            if entry.kind is not Kind.FILE or os.path.islink(target):
+            if entry.kind is not EntryKind.FILE or os.path.islink(target):
                 os.unlink(target)
-        elif entry.kind is not Kind.FOLDER:
+        elif entry.kind is not EntryKind.FOLDER:
             if not CACHE_NAMES.issuperset(os.listdir(target)):
-                is_loss = entry.kind is not Kind.DELETED
+                is_loss = entry.kind is not EntryKind.DELETED
                 notes = self._report.refused if is_loss else self._report.remarks
                 notes[entry.path] = "the folder stays, since it has other files here"
                 return False
             shutil.rmtree(os.fsdecode(target))
         return True
 
-    def _write(self, step: Step) -> None:
+    def _write(self, step: FileStep) -> None:
         entry = step.entry
         target = self._tree.locate(entry.path)
-        if entry.kind is Kind.FOLDER:
+        if entry.kind is EntryKind.FOLDER:
             os.makedirs(target, exist_ok=True)
             return
-        if entry.kind is not Kind.DELETED and not os.path.isdir(os.path.dirname(target)):
+        if entry.kind is not EntryKind.DELETED and not os.path.isdir(os.path.dirname(target)):
             os.makedirs(os.path.dirname(target))
-        if entry.kind is Kind.FILE:
+        if entry.kind is EntryKind.FILE:
             os.chmod(step.source, self._choose_mode(step, target))
             move_file(to_path(step.source), to_path(target))
-        elif entry.kind is Kind.LINK:
+        elif entry.kind is EntryKind.LINK:
             os.symlink(entry.content, target)
         self._report.applied.append(entry)
 
-    def _choose_mode(self, step: Step, target: bytes) -> int:
+    def _choose_mode(self, step: FileStep, target: bytes) -> int:
         mode = (step.entry.mode | stat.S_IRUSR) & ~UMASK
         old_mode = 0
         if os.path.exists(target):
@@ -256,7 +260,7 @@ class Placer:
         return mode
 
 
-def _order(step: Step) -> tuple[int, int]:
+def _order(step: FileStep) -> tuple[int, int]:
     """Deletions come first, the deepest first; then the others, the shallowest first."""
     depth = step.entry.path.count(b"/")
-    return (0, -depth) if step.entry.kind is Kind.DELETED else (1, depth)
+    return (0, -depth) if step.entry.kind is EntryKind.DELETED else (1, depth)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from econode.exec.folders.chunking import LARGE_BYTES, finish_file, write_file
 from econode.exec.folders.project import LocalChunks, Project
-from econode.exec.formats.manifest import Entry, count_bytes, split_keys
+from econode.exec.formats.manifest import ManifestEntry, count_bytes, split_keys
 from econode.machine.syncing import begin_sync
 from econode.problem import Problem
 from econode.project.writing import PARTIAL_PREFIX
@@ -39,7 +39,7 @@ class _Draft:
     flushed: int = 0
     """The offset up to which the disk has been told to write."""
 
-    def list_gaps(self, entry: Entry) -> Places:
+    def list_gaps(self, entry: ManifestEntry) -> Places:
         wanted = locate_chunks(entry.content)
         return {offset: key for offset, key in wanted.items() if self.places.get(offset) != key}
 
@@ -54,7 +54,7 @@ class _Draft:
                     begin_sync(file.fileno(), self.flushed, offset - self.flushed)
                     self.flushed = offset
 
-    def finish(self, entry: Entry) -> None:
+    def finish(self, entry: ManifestEntry) -> None:
         with self._open() as file:
             file.truncate(count_bytes(entry.content))
             finish_file(file.fileno(), entry, None)
@@ -92,14 +92,14 @@ class Staging:
 
     @contextmanager
     def stage(
-        self, files: Sequence[Entry], local: LocalChunks, download: Download
+        self, files: Sequence[ManifestEntry], local: LocalChunks, download: Download
     ) -> Iterator[dict[bytes, bytes]]:
         """Yield each file's location. Chunks that are `local` or written ahead are not fetched."""
         with closing(self):
             yield self._write_files(files, local, download) if files else {}
 
     def _write_files(
-        self, files: Sequence[Entry], local: LocalChunks, download: Download
+        self, files: Sequence[ManifestEntry], local: LocalChunks, download: Download
     ) -> dict[bytes, bytes]:
         self._drop_useless_drafts({entry.path for entry in files})
         drafts = self._drafts

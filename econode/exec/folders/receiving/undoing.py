@@ -10,29 +10,29 @@ import msgspec
 from econode.exec.folders.baseline import is_workspace, load_terms
 from econode.exec.folders.local_tree import LocalTree, fingerprint, is_folder
 from econode.exec.folders.project import Project
-from econode.exec.folders.receiving.held import INERT_SUFFIX, Held, HeldResults, get_job
+from econode.exec.folders.receiving.held import INERT_SUFFIX, HeldChange, HeldResults, get_job
 from econode.exec.folders.receiving.placing import (
+    ChangeWriter,
+    DeliveryReport,
+    FileStep,
     Former,
-    Placer,
-    Report,
-    Step,
     name_placed_topic,
     name_touched_topic,
     name_undo_topic,
 )
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.project.file_sets import FileSets
 from econode.project.writing import PARTIAL_PREFIX
 
 
-def undo(project: Project, job: str) -> Report:
+def undo(project: Project, job: str) -> DeliveryReport:
     """Restore each path that has not changed since, and withdraw the job's held results.
 
     What this removes is backed up in turn. Raises OSError or Problem.
     """
     history = project.history
     tree = LocalTree(project, load_terms(history, job).links)
-    report = Report()
+    report = DeliveryReport()
     topic = name_undo_topic(job)
     with (
         history.lock_folder(),
@@ -46,7 +46,7 @@ def undo(project: Project, job: str) -> Report:
             _make_step(path, journal[path], b"%b/%d" % (staging, number))
             for number, path in enumerate(paths)
         ]
-        placer = Placer(tree, job, report)
+        placer = ChangeWriter(tree, job, report)
         for path in paths:
             placer.back_up(path)
         try:
@@ -65,7 +65,7 @@ def undo(project: Project, job: str) -> Report:
 def _find_obstacles(tree: LocalTree, journal: dict[bytes, Former]) -> dict[bytes, str]:
     obstacles = dict.fromkeys(tree.find_open(journal), "it is open here")
     for path, former in journal.items():
-        if former.kind is Kind.FILE and not os.path.exists(former.content):
+        if former.kind is EntryKind.FILE and not os.path.exists(former.content):
             obstacles[path] = "its backup is gone"
         elif tree.read_fingerprint(path) not in (former.written, _read_former(tree, former)):
             obstacles[path] = "it has changed since"
@@ -86,16 +86,16 @@ def _find_obstacles(tree: LocalTree, journal: dict[bytes, Former]) -> dict[bytes
 
 def _read_former(tree: LocalTree, former: Former) -> bytes:
     """The fingerprint of the former version, which an interrupted delivery leaves in place."""
-    if former.kind is Kind.FILE:
+    if former.kind is EntryKind.FILE:
         return fingerprint(tree.project.read_entry(former.content, former.content))
-    return fingerprint(Entry(b"", former.kind, former.content))
+    return fingerprint(ManifestEntry(b"", former.kind, former.content))
 
 
-def _make_step(path: bytes, former: Former, copy: bytes) -> Step:
-    if former.kind is not Kind.FILE:
-        return Step(Entry(path, former.kind, former.content))
+def _make_step(path: bytes, former: Former, copy: bytes) -> FileStep:
+    if former.kind is not EntryKind.FILE:
+        return FileStep(ManifestEntry(path, former.kind, former.content))
     shutil.copy2(os.fsdecode(former.content), os.fsdecode(copy))
-    return Step(Entry(path, Kind.FILE, mode=os.stat(copy).st_mode & 0o777), copy)
+    return FileStep(ManifestEntry(path, EntryKind.FILE, mode=os.stat(copy).st_mode & 0o777), copy)
 
 
 def _restore_times(tree: LocalTree, job: str) -> None:
@@ -109,7 +109,7 @@ def _restore_times(tree: LocalTree, job: str) -> None:
     history.forget(name_touched_topic(job))
 
 
-def _restore_held(project: Project, job: str, report: Report) -> None:
+def _restore_held(project: Project, job: str, report: DeliveryReport) -> None:
     """Let the next run start from the held results that this job started from."""
     results = HeldResults(project)
     records = results.list_all()
@@ -124,7 +124,7 @@ def _restore_held(project: Project, job: str, report: Report) -> None:
     taken = {held.entry.path for held in records if held.counts and results.is_own(held)}
     topic = f"job {job} superseded"
     for data in project.history.read(topic).values():
-        held, backup = msgspec.msgpack.decode(data, type=tuple[Held, bytes])
+        held, backup = msgspec.msgpack.decode(data, type=tuple[HeldChange, bytes])
         if held.entry.path not in taken and (not backup or os.path.exists(backup)):
             results.take(held, backup, held.location.endswith(INERT_SUFFIX))
             records.append(held)

@@ -14,7 +14,7 @@ from itertools import product
 from pathlib import Path
 from typing import Self
 
-from econode.exec.folders.history import History
+from econode.exec.folders.history import ProjectHistory
 from econode.exec.folders.scope import (
     WHOLE_IMAGE,
     Extra,
@@ -37,7 +37,7 @@ _YES = b"yes"
 _NO = b"no"
 
 
-class Consent:
+class FolderConsent:
     """The consents for commands in one working folder. `typed` are the command line's paths.
 
     Methods raise Problem.
@@ -184,14 +184,14 @@ class Consent:
     def note_root(self, root: bytes) -> None:
         """Remember that commands here, and commands elsewhere in the project, have used a root."""
         for folder in {self.working_folder, self.project} - {root}:
-            with closing(History(os.fsdecode(folder))) as history:
+            with closing(ProjectHistory(os.fsdecode(folder))) as history:
                 history.put("roots", {root: b""})
 
     def list_roots(self) -> list[str]:
         """The folders that may have been the root of an earlier command of this project."""
         roots = {self.working_folder, self.project}
         for folder in list(roots):
-            with closing(History(os.fsdecode(folder))) as history:
+            with closing(ProjectHistory(os.fsdecode(folder))) as history:
                 roots.update(history.read("roots"))
         return sorted(map(os.fsdecode, roots))
 
@@ -199,12 +199,12 @@ class Consent:
         """The sellers that have had this project."""
         sellers = set[str]()
         for root in self.list_roots():
-            with closing(History(root, self.token)) as history:
+            with closing(ProjectHistory(root, self.token)) as history:
                 sellers |= read_sellers(history)
         return sellers
 
-    def _open_history(self) -> History:
-        return History(os.fsdecode(self.project), self.token)
+    def _open_history(self) -> ProjectHistory:
+        return ProjectHistory(os.fsdecode(self.project), self.token)
 
 
 def _is_found_by_scans(extra: Extra) -> bool:
@@ -213,12 +213,12 @@ def _is_found_by_scans(extra: Extra) -> bool:
     return (extra.kind in _FOUND_BY_SCANS and not is_runners) or extra.path.endswith(WHOLE_IMAGE)
 
 
-def read_sellers(history: History) -> set[str]:
+def read_sellers(history: ProjectHistory) -> set[str]:
     """The sellers to which the folder may go without a question."""
     return set(map(bytes.decode, history.read_inherited(SELLERS_TOPIC)))
 
 
-def note_sellers(history: History, sellers: Iterable[str]) -> bool:
+def note_sellers(history: ProjectHistory, sellers: Iterable[str]) -> bool:
     """Remember that the folder goes to these sellers. True if one of them is new."""
     new = set(sellers) - read_sellers(history)
     history.put(history.own(SELLERS_TOPIC), {seller.encode(): b"" for seller in new})

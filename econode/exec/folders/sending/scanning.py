@@ -27,9 +27,9 @@ from econode.exec.folders.scope import (
     is_within,
 )
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.manifest import EntryKind, ManifestEntry, list_parents
 from econode.problem import Problem
-from econode.project.environment_secrets import Finding
+from econode.project.environment_secrets import SecretFinding
 from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import (
     RESULTS_FOLDER,
@@ -38,7 +38,7 @@ from econode.project.filtering import (
     is_key_file,
     judge_name,
 )
-from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
+from econode.project.ignoring import IGNORE_FILE, IgnoreRules, IgnoreVerdict, load_ignore_rules
 from econode.project.image_files import is_image_file, is_image_layout
 from econode.project.languages import (
     FOLDER_NAMES,
@@ -69,8 +69,8 @@ class Scan:
     """Paths are relative to the project's root; those of included files outside it are absolute."""
 
     began_ns: int = field(default_factory=time.time_ns)
-    entries: dict[bytes, Entry] = field(default_factory=dict)
-    included: dict[bytes, Entry] = field(default_factory=dict)
+    entries: dict[bytes, ManifestEntry] = field(default_factory=dict)
+    included: dict[bytes, ManifestEntry] = field(default_factory=dict)
     left: dict[bytes, Omission] = field(default_factory=dict)
     wanted: dict[bytes, Extra] = field(default_factory=dict)
     """The consent that would send a path which is left."""
@@ -82,7 +82,7 @@ class Scan:
     """The folders of installed packages that go. Nothing in them comes back."""
     results_folders: list[bytes] = field(default_factory=list)
 
-    def list_included(self) -> list[Entry]:
+    def list_included(self) -> list[ManifestEntry]:
         """The included entries for a manifest, whose paths are relative to `/`."""
         return [replace(entry, path=path[1:]) for path, entry in self.included.items()]
 
@@ -103,10 +103,10 @@ class ListedFolder(NamedTuple):
     """Set within a folder of installed packages, which goes whole but for files of credentials."""
 
 
-class ListedFile(NamedTuple):
+class ScannedFile(NamedTuple):
     """A regular file whose name may go. Its entry belongs into `entries`."""
 
-    entries: dict[bytes, Entry]
+    entries: dict[bytes, ManifestEntry]
     path: bytes
     location: bytes
     status: os.stat_result
@@ -122,7 +122,7 @@ class Recipient(Protocol):
     def add_chunk(self, key: bytes, chunk: bytes) -> bool:
         """Returns whether the chunk was taken."""
 
-    def end_file(self, entry: Entry | None) -> None:
+    def end_file(self, entry: ManifestEntry | None) -> None:
         """Follows a file's chunks, or none. A file that is not in the project has no `entry`."""
 
 
@@ -172,8 +172,8 @@ class Scanner:
         self._project = project
         self._recipient = recipient
         self._scope = scope
-        self._unread: list[ListedFile] = []
-        self._in_use: list[tuple[ListedFile, Stamp]] = []
+        self._unread: list[ScannedFile] = []
+        self._in_use: list[tuple[ScannedFile, Stamp]] = []
         self._scan = Scan()
         self._tracked = TrackedPaths()
         self._includes = scope.list_paths(ExtraKind.INCLUDE)
@@ -226,7 +226,7 @@ class Scanner:
                 self._scan.missed.add(path)
         return self._scan
 
-    def _read(self, file: ListedFile, on_read: Callable[[int], None]) -> None:
+    def _read(self, file: ScannedFile, on_read: Callable[[int], None]) -> None:
         status = os.lstat(file.location)  # the listing may be minutes old
         if not stat.S_ISREG(status.st_mode):
             self._scan.left[file.path] = Omission.SPECIAL
@@ -248,8 +248,8 @@ class Scanner:
             self._scan.wanted[file.path] = match
 
     def _examine(
-        self, file: ListedFile, status: os.stat_result, on_read: Callable[[int], None]
-    ) -> tuple[Entry, Finding]:
+        self, file: ScannedFile, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> tuple[ManifestEntry, SecretFinding]:
         if (recipient := self._recipient) is None or file.has_doubtful_name:
             return self._project.read_file(file.path, file.location, status, on_read)
         if may_be_in_use(status) and not self._project.is_indexed(file.path, status):
@@ -260,7 +260,7 @@ class Scanner:
         recipient.end_file(read[0] if file.entries is self._scan.entries else None)
         return read
 
-    def _list_changed(self) -> Iterator[ListedFile]:
+    def _list_changed(self) -> Iterator[ScannedFile]:
         """Drop and yield the files that have changed since the recipient got them.
 
         No upload reads those again, and a database's files must be of nearly one moment.
@@ -278,7 +278,9 @@ class Scanner:
         return is_source or location in self._tracked
 
     def _add_folders(self, paths: list[bytes]) -> None:
-        self._entries.update((path, Entry(path, Kind.FOLDER)) for path in paths if path)
+        self._entries.update(
+            (path, ManifestEntry(path, EntryKind.FOLDER)) for path in paths if path
+        )
 
     def _visit_include(self, path: bytes) -> None:
         parent, name = os.path.split(path)
@@ -321,7 +323,10 @@ class Scanner:
                 path = folder.prefix + name
                 status = os.lstat(name, dir_fd=descriptor)
                 entry = self._project.find_plain(path, status)
-                if rules.patterns and rules.judge(self._prefix + path, False) is Verdict.IGNORED:
+                if (
+                    rules.patterns
+                    and rules.judge(self._prefix + path, False) is IgnoreVerdict.IGNORED
+                ):
                     entry = None
                 if self._used_images and self._prefix + path in self._used_images:
                     entry = None
@@ -340,13 +345,13 @@ class Scanner:
         location = self._prefix + path
         status = os.lstat(location)
         verdict = folder.ignore_rules.judge(location, stat.S_ISDIR(status.st_mode))
-        is_forced = verdict is Verdict.FORCED
+        is_forced = verdict is IgnoreVerdict.FORCED
         omission = judge_name(name)
         if omission is Omission.GENERATED:
             if name == RESULTS_FOLDER.encode():
                 self._scan.results_folders.append(location)
             return
-        if verdict is Verdict.IGNORED:
+        if verdict is IgnoreVerdict.IGNORED:
             self._scan.left[path] = Omission.IGNORED
             return
         if folder.language is not None:
@@ -388,7 +393,7 @@ class Scanner:
             is_doubtful = folder.restriction is Omission.SECRET
             is_doubtful = is_doubtful and not has_source_suffix(os.fsdecode(path))
             file = self._entries, path, location, status, is_forced, is_doubtful, may_be_image
-            self._add_file(folder, ListedFile(*file))
+            self._add_file(folder, ScannedFile(*file))
             return None
         if stat.S_ISLNK(status.st_mode):
             return self._add_link(folder, path)
@@ -396,7 +401,7 @@ class Scanner:
             return Omission.SPECIAL
         if is_environment(location):
             return Omission.ENVIRONMENT
-        self._entries[path] = Entry(path, Kind.FOLDER)
+        self._entries[path] = ManifestEntry(path, EntryKind.FOLDER)
         ignore_rules = folder.ignore_rules.enter(self._prefix + path)
         self._waiting.append(folder._replace(prefix=path + b"/", ignore_rules=ignore_rules))
         return None
@@ -412,7 +417,7 @@ class Scanner:
         self._scan.wanted[path] = extra
         return True
 
-    def _add_file(self, folder: ListedFolder, file: ListedFile) -> None:
+    def _add_file(self, folder: ListedFolder, file: ScannedFile) -> None:
         self._unread.append(file)
 
     def _has_consent(self, path: bytes, extra: Extra) -> bool:
@@ -533,7 +538,7 @@ class Scanner:
         location = self._prefix + path
         target = os.path.realpath(location)
         if content := self._find_link_content(folder, location, target):
-            self._entries[path] = Entry(path, Kind.LINK, content)
+            self._entries[path] = ManifestEntry(path, EntryKind.LINK, content)
             return None
         if not os.path.exists(target):
             return Omission.LINK
@@ -584,7 +589,7 @@ def _is_image(location: bytes, status: os.stat_result) -> bool:
     return stat.S_ISREG(status.st_mode) and is_image_file(location)
 
 
-def identify_match(file: ListedFile, finding: Finding) -> Extra | None:
+def identify_match(file: ScannedFile, finding: SecretFinding) -> Extra | None:
     """The consent that a file needs for its weak matches. Raises OSError."""
     if finding.has_key or not (finding.weak_digest or file.has_doubtful_name):
         return None
@@ -620,7 +625,7 @@ def _judge_target(
         folder.ignore_rules.judge(location, is_folder),
         load_ignore_rules(os.path.dirname(target)).judge(target, is_folder),
     )
-    if Verdict.IGNORED in verdicts:
+    if IgnoreVerdict.IGNORED in verdicts:
         return Omission.IGNORED
     own_names = os.path.relpath(target, os.path.commonpath([location, target])).split(b"/")
     if is_cached and os.path.isfile(target + b"/DESCRIPTION"):

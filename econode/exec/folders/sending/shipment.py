@@ -19,7 +19,7 @@ from econode.exec.folders.sending.scanning import (
     scan_project,
     show_nothing,
 )
-from econode.exec.formats.manifest import Entry
+from econode.exec.formats.manifest import ManifestEntry
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class Shipment:
     git: StandIns
 
     @cached_property
-    def entries(self) -> Mapping[bytes, Entry]:
+    def entries(self) -> Mapping[bytes, ManifestEntry]:
         """The project as a run finds it."""
         entries = self.continuation.lay_over(self.scan.entries)
         return {**entries, **self.git.entries} if self.git.entries else entries
@@ -41,18 +41,18 @@ class Shipment:
         """The folder that must come first on a run's PATH; empty if there is none."""
         return os.fsdecode(self.git.programs and self.project.prefix + self.git.programs)
 
-    def open_chunks(self, entries: Collection[Entry]) -> LocalChunks:
+    def open_chunks(self, entries: Collection[ManifestEntry]) -> LocalChunks:
         locations = self.scan.links | self.continuation.locations
         return LocalChunks(self.project.prefix, entries, locations, self.git.chunks)
 
-    def open_unhashed_chunks(self, entries: Collection[Entry]) -> LocalChunks:
+    def open_unhashed_chunks(self, entries: Collection[ManifestEntry]) -> LocalChunks:
         """For `transfer.upload` alone, whose receiver hashes each chunk."""
         chunks = self.open_chunks(entries)
         chunks.scanned_ns = self.scan.began_ns
         return chunks
 
     def open_included_chunks(
-        self, entries: Collection[Entry], further_locations: Mapping[bytes, bytes] = {}
+        self, entries: Collection[ManifestEntry], further_locations: Mapping[bytes, bytes] = {}
     ) -> LocalChunks:
         links = {path[1:]: target for path, target in self.scan.links.items() if path[:1] == b"/"}
         return LocalChunks(

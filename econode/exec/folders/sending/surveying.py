@@ -9,22 +9,22 @@ from dataclasses import dataclass, field
 from econode.exec.folders.project import SECRET_SEARCH_BYTES, Project
 from econode.exec.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.exec.folders.sending.scanning import (
-    ListedFile,
     ListedFolder,
     MakeMeter,
     Scan,
+    ScannedFile,
     Scanner,
     identify_match,
     show_nothing,
 )
 from econode.exec.formats import manifest
-from econode.exec.formats.manifest import Entry, Kind
-from econode.project.environment_secrets import Finding
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
+from econode.project.environment_secrets import SecretFinding
 from econode.project.languages import is_test_runners
 
 
 @dataclass
-class Survey:
+class ConsentSurvey:
     """The files and bytes that each further consent would add. None stands for the rest."""
 
     files: Counter[Extra | None] = field(default_factory=Counter)
@@ -58,11 +58,11 @@ class _Previewer(Scanner):
         return names
 
     def _examine(
-        self, file: ListedFile, status: os.stat_result, on_read: Callable[[int], None]
-    ) -> tuple[Entry, Finding]:
+        self, file: ScannedFile, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> tuple[ManifestEntry, SecretFinding]:
         self.sizes[file.path] = status.st_size
         finding = self._project.search_file(file.path, file.location, status)
-        return Entry(file.path, Kind.FILE), finding
+        return ManifestEntry(file.path, EntryKind.FILE), finding
 
 
 class Surveyor(Scanner):
@@ -74,8 +74,8 @@ class Surveyor(Scanner):
     def __init__(self, project: Project, scope: Scope, open_extras: set[Extra]) -> None:
         super().__init__(project, scope)
         self._open_extras = sorted(open_extras, key=lambda extra: -len(extra.path))
-        self._files: list[ListedFile] = []
-        self.survey = Survey()
+        self._files: list[ScannedFile] = []
+        self.survey = ConsentSurvey()
 
     def list_all(self) -> None:
         super().list_all()
@@ -121,7 +121,7 @@ class Surveyor(Scanner):
         except OSError:  # the scan reports that, if the folder goes
             return []
 
-    def _add_file(self, folder: ListedFolder, file: ListedFile) -> None:
+    def _add_file(self, folder: ListedFolder, file: ScannedFile) -> None:
         extra = self._find_needed_extra(folder, file.path)
         self.survey.files[extra] += 1
         self.survey.sizes[extra] += file.status.st_size

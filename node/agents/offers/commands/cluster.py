@@ -23,8 +23,8 @@ from distributed import Client
 from econode.agents.runs import Control, get_control
 from econode.agents.serving import CannotServe, RunFailed
 from node.agents.offers.commands import cluster_worker
-from node.agents.offers.commands.cluster_worker import Job, Recipe
-from node.agents.offers.commands.program import Program, translate_cannot_serve
+from node.agents.offers.commands.cluster_worker import DaskCall, Recipe
+from node.agents.offers.commands.program import ServedProgram, translate_cannot_serve
 from node.home.config import Config
 from node.home.config_file import load_config
 from node.home.folder import Home
@@ -94,7 +94,7 @@ class Cluster:
         self._thread = threading.Thread(target=self._monitor, daemon=True)
         self._thread.start()
 
-    def start(self) -> Program:
+    def start(self) -> ServedProgram:
         """Load the program on a worker, as soon as there is one. Raises CannotServe."""
         self._report(f"waiting for a worker of {self._address} to load the program")
         try:
@@ -144,7 +144,7 @@ class Cluster:
         key = _make_key()
         log = self._logs[key] = _Log(get_control())
         try:
-            outcome, start, text = self._compute(Job(self._recipe, key, data, is_judge), key)
+            outcome, start, text = self._compute(DaskCall(self._recipe, key, data, is_judge), key)
         finally:
             with self._lock:
                 del self._logs[key]
@@ -249,7 +249,7 @@ class Cluster:
         """
         if worker not in self._trials:
             key = _make_key()
-            job = Job(self._recipe, key, sample)
+            job = DaskCall(self._recipe, key, sample)
             self._trials[worker] = client.submit(job, key=key, workers=[worker])
         if not self._trials[worker].done():
             return

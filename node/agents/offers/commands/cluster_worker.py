@@ -16,7 +16,7 @@ from distributed import Reschedule, get_worker
 
 from econode.agents.runs import Control
 from econode.agents.serving import CannotServe, RunFailed, attempt
-from node.agents.offers.commands.program import Program, open_processes
+from node.agents.offers.commands.program import ServedProgram, open_processes
 from node.agents.work.limits import read_limits
 from node.home.config import Config
 
@@ -51,7 +51,7 @@ class Recipe:
     own: dict[str, Any]
 
 
-class Job:
+class DaskCall:
     """One run of the program on a buyer's input, as a callable for Dask.
 
     The input is stored in this object instead of being passed as an argument, because Dask would
@@ -123,11 +123,11 @@ class _SharedProgram:
         self._worker = worker
         self._stack = ExitStack()
         self._start_lock = threading.Lock()
-        self._program: Program | None = None
+        self._program: ServedProgram | None = None
         self.users = 0
         self.needed_until = 0.0
 
-    def start(self) -> Program:
+    def start(self) -> ServedProgram:
         """Start the program, unless it is running, and return it. Raises CannotServe."""
         with self._start_lock:
             if self._program is None:
@@ -158,7 +158,7 @@ _lock = threading.Lock()
 
 
 @contextmanager
-def _use_program(recipe: Recipe, worker: Any) -> Iterator[Program]:
+def _use_program(recipe: Recipe, worker: Any) -> Iterator[ServedProgram]:
     program_key = recipe.session, worker.address
     with _lock:
         if program_key not in _started:
@@ -176,7 +176,7 @@ def _use_program(recipe: Recipe, worker: Any) -> Iterator[Program]:
             started.needed_until = time.monotonic() + IDLE_SECONDS_MAX
 
 
-def describe(recipe: Recipe) -> Program | CannotServe:
+def describe(recipe: Recipe) -> ServedProgram | CannotServe:
     """Start the program on this Dask worker, and return its description, or the error if it cannot
     start. `run` and `judge` are blanked in the description, since they work only here.
     """

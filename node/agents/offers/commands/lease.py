@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 
 from econode.agents.pricing import SHIPPED_STRATEGIES, PriceFunction
-from econode.agents.serving import Ended, Host
+from econode.agents.serving import FinishedCall, FunctionServer
 from econode.text.quantities import format_count
 from node.agents.offers import routes
-from node.agents.offers.commands.program import Program
+from node.agents.offers.commands.program import ServedProgram
 from node.agents.offers.schemas import Offer, OfferRequest
 from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
@@ -31,7 +31,7 @@ WARN_AFTER_SECONDS = 10.0
 _UNAVAILABLE_STATUSES = (503, 504)
 """The HTTP statuses that mean that the node is unreachable or not ready."""
 
-Events = SimpleQueue[Ended | None]
+Events = SimpleQueue[FinishedCall | None]
 """A queue of finished runs, in which None means Ctrl-C. It is a SimpleQueue because a signal
 handler may safely add to one, even while it interrupts another `put`.
 """
@@ -39,7 +39,7 @@ handler may safely add to one, even while it interrupts another `put`.
 
 def lend(
     home: Home,
-    program: Program,
+    program: ServedProgram,
     terms: dict[str, Any],
     as_json: bool,
     count_room: Callable[[], int] | None = None,
@@ -52,7 +52,9 @@ def lend(
     is 0, the offer is withdrawn. `price` is the owner's price function, if there is one.
     """
     events: Events = SimpleQueue()
-    host = Host(program.run, program.judge, price=price, jobs=terms["jobs"], tell=events.put)
+    host = FunctionServer(
+        program.run, program.judge, price=price, jobs=terms["jobs"], tell=events.put
+    )
     host_fields: dict[str, Any] = {
         "judges": program.judge is not None,
         "port": host.port,
@@ -76,7 +78,7 @@ class _Lease:
     def __init__(
         self,
         home: Home,
-        host: Host,
+        host: FunctionServer,
         request: OfferRequest,
         as_json: bool,
         count_capacity: Callable[[], int] | None = None,
@@ -226,7 +228,7 @@ class _Session:
                 return False
             self._show(ended)
 
-    def _show(self, ended: Ended) -> None:
+    def _show(self, ended: FinishedCall) -> None:
         outcome = _describe_outcome(ended) + (
             f" for {ended.items} inputs" if ended.items > 1 else ""
         )
@@ -276,7 +278,7 @@ def _describe_price(offer: Offer, takes_files: bool) -> str:
     return price
 
 
-def _describe_outcome(ended: Ended) -> str:
+def _describe_outcome(ended: FinishedCall) -> str:
     if ended.rejection:
         return f"input rejected: {ended.failure}"
     if ended.limit:

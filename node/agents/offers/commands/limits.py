@@ -6,12 +6,12 @@ from typing import Any
 
 from econode.agents import rlimits
 from node.agents.offers.schemas import OfferLimits
-from node.agents.work.limits import Limits, read_limits
+from node.agents.work.limits import CallLimits, read_limits
 from node.home.config_file import load_config
 from node.home.folder import Home
 from node.problem import Problem
 
-_KEYS = tuple(field.name for field in fields(Limits))
+_KEYS = tuple(field.name for field in fields(CallLimits))
 
 
 def parse_limit_overrides(home: Home, kind: str, options: list[str]) -> dict[str, Any]:

@@ -23,7 +23,7 @@ from node.models.discovery import (
     KEY_VARIABLE,
     LIST_SECONDS,
     Discovery,
-    Inventory,
+    ModelInventory,
     complete_url,
     make_offer,
 )
@@ -142,7 +142,7 @@ class _ModelPoller:
     of the offer."""
 
     def __init__(
-        self, discovery: Discovery, stock: Inventory, stop: threading.Event, as_json: bool
+        self, discovery: Discovery, stock: ModelInventory, stop: threading.Event, as_json: bool
     ) -> None:
         self._discovery = discovery
         self.stock = stock
@@ -156,14 +156,14 @@ class _ModelPoller:
                 self.stock = self._discovery.fetch_inventory()
                 status = _describe_stock(self.stock)
             except Problem as problem:
-                self.stock = Inventory((), (), self.stock.jobs)
+                self.stock = ModelInventory((), (), self.stock.jobs)
                 status = f"nothing is offered until the server is back: {problem.detail}"
             if status != last_status:
                 last_status = status
                 hint(status, self._as_json)
 
 
-def _describe_stock(stock: Inventory) -> str:
+def _describe_stock(stock: ModelInventory) -> str:
     return "; ".join(
         [f"offered now: {', '.join(model.name for model in stock.models)}", *stock.left_out]
     )

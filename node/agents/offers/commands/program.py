@@ -1,8 +1,8 @@
 """Prepares the Python function, command or URL that `econode serve` calls for each task.
 
-A function runs in its own processes. A command or URL is run by `Executor`, the node's runner of
-capabilities, in a thread and with the limits of config.toml. A judge is a second program, which
-scores other sellers' results. A command with files takes and returns files by path.
+A function runs in its own processes. A command or URL is run by `CapabilityExecutor`, the node's
+runner of capabilities, in a thread and with the limits of config.toml. A judge is a second program,
+which scores other sellers' results. A command with files takes and returns files by path.
 """
 
 import hashlib
@@ -32,7 +32,14 @@ from econode.formats.file_list import NamedFile, encode_with_files
 from econode.formats.schema_line import split_specification
 from node.agents.offers.schemas import OfferSample
 from node.agents.work.context import NO_TASK, RunContext
-from node.agents.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
+from node.agents.work.executor import (
+    CallLimits,
+    CapabilityExecutor,
+    FailedRun,
+    FailureReason,
+    Outcome,
+    read_limits,
+)
 from node.agents.work.runners.files import run_measured
 from node.agents.work.runners.services import Services
 from node.agents.work.service_route import ServiceRoute
@@ -50,7 +57,7 @@ _IN_FOLDER = 'cd "$1" && shift && exec "$@"'
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class ServedProgram:
     """The function, command or URL that `econode serve` calls for each task.
 
     For a Python function, an MCP tool or an A2A agent, `name` and `specification` hold its own name
@@ -89,7 +96,7 @@ def open_program(
     tool: str | None,
     own: Mapping[str, Any] | None = None,
     command: FileCommand | None = None,
-) -> Iterator[Program]:
+) -> Iterator[ServedProgram]:
     """Start the program for the duration of the block. `tool` names a tool of an MCP server; `own`
     holds limits that override those of config.toml. Raises Problem if it cannot run."""
     limits = read_limits(load_config(home.config_path), own)
@@ -119,10 +126,10 @@ def open_processes(
     kind: Literal["function", "command", "http"],
     targets: list[str],
     jobs: int,
-    limits: Limits,
+    limits: CallLimits,
     overridden_limits: Iterable[str],
     folder: Path,
-) -> Program:
+) -> ServedProgram:
     """Start the program and its judge on this machine, in `folder`. Raises CannotServe."""
     if kind == "function":
         return _open_functions(stack, targets, jobs, limits, overridden_limits, folder)
@@ -140,7 +147,7 @@ def check_terms(name: str, version: str, verification: str | None, answers: str 
         raise Problem("invalid-option", str(error), remedy="see `econode serve --help`") from None
 
 
-def try_program(program: Program, sample: bytes, verification: str | None) -> str | None:
+def try_program(program: ServedProgram, sample: bytes, verification: str | None) -> str | None:
     """Test the program on a sample input, and return the verification method to offer.
 
     The method `exact` needs a deterministic program, so the sample is run twice. If the results
@@ -160,7 +167,9 @@ def try_program(program: Program, sample: bytes, verification: str | None) -> st
     )
 
 
-def _run_sample(program: Program, sample: bytes, outcome: bytes | RunFailed | None = None) -> bytes:
+def _run_sample(
+    program: ServedProgram, sample: bytes, outcome: bytes | RunFailed | None = None
+) -> bytes:
     if outcome is None:
         outcome = attempt(program.run, sample)
     if isinstance(outcome, RunFailed):
@@ -181,7 +190,7 @@ def _run_sample(program: Program, sample: bytes, outcome: bytes | RunFailed | No
     return outcome
 
 
-def _choose_remedy(program: Program, failed: RunFailed) -> str:
+def _choose_remedy(program: ServedProgram, failed: RunFailed) -> str:
     if failed.limit:
         return f"raise the limit: --limit {failed.limit}=VALUE"
     if program.route is not None and (failed.rejection or "").startswith("json-rpc"):
@@ -199,10 +208,10 @@ def _open_functions(
     stack: ExitStack,
     targets: list[str],
     jobs: int,
-    limits: Limits,
+    limits: CallLimits,
     overridden_limits: Iterable[str],
     folder: Path,
-) -> Program:
+) -> ServedProgram:
     """Start the processes that run the Python functions. Only the resource limits given with
     `--limit` apply, not those of config.toml, because a function may hold a large model.
     """
@@ -211,7 +220,7 @@ def _open_functions(
     descriptions = [stack.enter_context(closing(pool)).start() for pool in pools]
     function = descriptions[0]
     bytes_hint = " (it receives bytes; annotate its parameter as `str` to get text)"
-    return Program(
+    return ServedProgram(
         pools[0].run,
         pools[1].run if len(pools) > 1 else None,
         limits.output_bytes_max,
@@ -222,7 +231,9 @@ def _open_functions(
     )
 
 
-def _open_tool(stack: ExitStack, server: str, tool: str | None, limits: Limits) -> Program:
+def _open_tool(
+    stack: ExitStack, server: str, tool: str | None, limits: CallLimits
+) -> ServedProgram:
     """Connect to a tool of an MCP server; `server` is the server's command or URL."""
     check_extra("mcp", "mcp", "mcp<3")
     from econode.gateways.mcp_tool import McpTool
@@ -232,12 +243,14 @@ def _open_tool(stack: ExitStack, server: str, tool: str | None, limits: Limits) 
     endpoint = server if is_url else _split_command(server, folder)
     mcp_tool = stack.enter_context(closing(McpTool(endpoint, tool, folder, limits.wall_s)))
     name = mcp_tool.name.replace("_", "-").lower()
-    program = Program(mcp_tool.run, None, limits.output_bytes_max, name, mcp_tool.specification)
+    program = ServedProgram(
+        mcp_tool.run, None, limits.output_bytes_max, name, mcp_tool.specification
+    )
     arguments = split_specification(mcp_tool.specification).input or {}
     return replace(program, needs_sample=arguments.get("type") == "object")
 
 
-def _open_agent(stack: ExitStack, url: str, limits: Limits) -> Program:
+def _open_agent(stack: ExitStack, url: str, limits: CallLimits) -> ServedProgram:
     """Read the card of the A2A agent at `url`."""
     _make_spec("http", url, Path.cwd())  # checks the URL
     check_extra("a2a", "a2a")
@@ -248,7 +261,7 @@ def _open_agent(stack: ExitStack, url: str, limits: Limits) -> Program:
     agent = A2aAgent(url, token, limits.wall_s, limits.output_bytes_max)
     stack.callback(agent.close)
     ignored = ", ".join(map(repr, agent.ignored_urls))
-    return Program(
+    return ServedProgram(
         agent.run,
         None,
         limits.output_bytes_max,
@@ -264,19 +277,19 @@ def _open_services(
     kind: Literal["command", "http"],
     targets: list[str],
     jobs: int,
-    limits: Limits,
+    limits: CallLimits,
     folder: Path | None = None,
-) -> Program:
+) -> ServedProgram:
     folder = folder or Path.cwd()
     specs = [_make_spec(kind, target, folder) for target in targets]
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
-    executor = Executor(specs, limits, jobs * len(specs), Path(scratch), folder)
+    executor = CapabilityExecutor(specs, limits, jobs * len(specs), Path(scratch), folder)
     token = stack.enter_context(_run_in_thread(executor))
     runs = [partial(_run, executor, token, spec.id) for spec in specs]
     (services,) = (runner for runner in executor.list_runners() if isinstance(runner, Services))
     route = services.get_route(targets[0]) if kind == "http" else None
     judge = runs[1] if len(runs) > 1 else None
-    return Program(runs[0], judge, limits.output_bytes_max, route=route)
+    return ServedProgram(runs[0], judge, limits.output_bytes_max, route=route)
 
 
 def parse_file_command(text: str | None, params: list[str]) -> FileCommand | None:
@@ -293,7 +306,9 @@ def parse_file_command(text: str | None, params: list[str]) -> FileCommand | Non
         raise Problem("invalid-option", str(error), where="--param") from None
 
 
-def try_file_command(program: Program, sample: Path | None, verification: str | None) -> str | None:
+def try_file_command(
+    program: ServedProgram, sample: Path | None, verification: str | None
+) -> str | None:
     """Test a command with files on the file `sample`, as `try_program` does for other programs.
     Without a sample, the command is not tested, and its verification defaults to `accepted`.
     """
@@ -312,8 +327,8 @@ def _describe_file(path: Path) -> NamedFile:
 
 
 def _open_file_command(
-    stack: ExitStack, target: str, command: FileCommand, jobs: int, limits: Limits
-) -> Program:
+    stack: ExitStack, target: str, command: FileCommand, jobs: int, limits: CallLimits
+) -> ServedProgram:
     """Prepare a command with files for running. For a real task, the node puts the input file into
     a working folder; for the test on a sample, this process does that itself.
     """
@@ -321,7 +336,7 @@ def _open_file_command(
     task_spec = CapabilitySpec("served", "1", "command", words, command=command)
     sample_spec = replace(task_spec, name="tried", stages_files=True)
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
-    executor = Executor([task_spec, sample_spec], limits, jobs, Path(scratch))
+    executor = CapabilityExecutor([task_spec, sample_spec], limits, jobs, Path(scratch))
     run = partial(_run, executor, stack.enter_context(_run_in_thread(executor)))
 
     def rehearse(sample: Path, data: bytes) -> bytes:
@@ -334,7 +349,7 @@ def _open_file_command(
         return run(sample_spec.id, data, RunContext(fetch=fetch, keep=keep))
 
     run_task = partial(run_measured, partial(run, task_spec.id))
-    return Program(run_task, None, limits.output_bytes_max, rehearse=rehearse)
+    return ServedProgram(run_task, None, limits.output_bytes_max, rehearse=rehearse)
 
 
 def _make_spec(kind: Literal["command", "http"], target: str, folder: Path) -> CapabilitySpec:
@@ -361,7 +376,7 @@ def _split_command(command: str, folder: Path) -> list[str]:
 
 
 @contextmanager
-def _run_in_thread(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
+def _run_in_thread(executor: CapabilityExecutor) -> Iterator[trio.lowlevel.TrioToken]:
     """Run the executor in a thread for the duration of the block, and yield its trio token."""
     logging.getLogger("econode.agent").addHandler(logging.NullHandler())  # `serve` reports failures
     started: SimpleQueue[trio.lowlevel.TrioToken | BaseException] = SimpleQueue()
@@ -393,7 +408,7 @@ def _run_in_thread(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
 
 
 def _run(
-    executor: Executor,
+    executor: CapabilityExecutor,
     token: trio.lowlevel.TrioToken,
     capability: bytes,
     data: bytes,
@@ -406,7 +421,7 @@ def _run(
     with control.stopped_by(lambda: token.run_sync_soon(scope.cancel)):
         run = partial(_run_watched, executor, capability, data, control, scope, context)
         outcome = trio.from_thread.run(run, trio_token=token)
-    if isinstance(outcome, Failed):
+    if isinstance(outcome, FailedRun):
         raise RunFailed(
             outcome.reason.value,
             outcome.detail,
@@ -423,7 +438,7 @@ async def _emit_in_thread(control: Control, piece: bytes) -> None:
 
 
 async def _run_watched(
-    executor: Executor,
+    executor: CapabilityExecutor,
     capability: bytes,
     data: bytes,
     control: Control,
@@ -436,4 +451,4 @@ async def _run_watched(
     with scope, executor.logs.open(run_id) as log:
         log.errors = control.errors
         return await executor.execute(capability, data, run_id, context=context)
-    return Failed(Reason.CRASHED, "the run was cancelled")
+    return FailedRun(FailureReason.CRASHED, "the run was cancelled")

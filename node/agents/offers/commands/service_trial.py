@@ -6,14 +6,16 @@ from contextlib import suppress
 from dataclasses import replace
 
 from econode.agents.calling import RunFailed, attempt
-from node.agents.offers.commands.program import Program
+from node.agents.offers.commands.program import ServedProgram
 from node.agents.work.openapi_bodies import FORM, JSON, TEXT, BodyFormat
 from node.agents.work.service_route import ServiceRoute, is_json
 
 _FORM_FIELDS = re.compile(rb"[^\s=&]+=[^\s&]*(&[^\s=&]+=[^\s&]*)*\s*")
 
 
-def try_route(program: Program, route: ServiceRoute, sample: bytes, is_default: bool) -> Program:
+def try_route(
+    program: ServedProgram, route: ServiceRoute, sample: bytes, is_default: bool
+) -> ServedProgram:
     """Run the sample, with other content types if need be. Returns the program with the outcome,
     and with `needs_sample` set if the route cannot take the default sample."""
     outcome = attempt(program.run, sample)

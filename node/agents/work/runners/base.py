@@ -17,7 +17,7 @@ from node.agents.work.context import RunContext
 from node.agents.work.guests import Guests, Visit
 from node.agents.work.hirers import Hirers
 from node.agents.work.items import RunResult
-from node.agents.work.limits import Limits
+from node.agents.work.limits import CallLimits
 from node.agents.work.run_logs import RunLog
 from node.agents.work.worker_process import WorkerProcess
 from node.home.capability import CapabilitySpec
@@ -37,7 +37,7 @@ class RunnerContext:
 
     folder: Path
     scratch: Path
-    limits: Limits
+    limits: CallLimits
     workers: int
     environment_bytes_max: int
     guests: Guests
@@ -46,10 +46,10 @@ class RunnerContext:
     """Incremented whenever the limits or the priority change. A process keeps those that it started
     with, so one from an earlier generation must not be reused.
     """
-    runners: list[Runner] = field(default_factory=list)
+    runners: list[CapabilityRunner] = field(default_factory=list)
     hirers: Hirers = field(default_factory=Hirers)
 
-    def find(self, spec: CapabilitySpec, skip: Runner | None = None) -> Runner:
+    def find(self, spec: CapabilitySpec, skip: CapabilityRunner | None = None) -> CapabilityRunner:
         """The first runner, other than `skip`, that handles the capability."""
         return next(
             runner for runner in self.runners if runner is not skip and runner.handles(spec)
@@ -75,11 +75,11 @@ class RunnerContext:
 
 
 @dataclass(slots=True)
-class Run:
+class CapabilityRun:
     """The run of one input, or of all inputs of a pack (a task with many)."""
 
     spec: CapabilitySpec
-    limits: Limits
+    limits: CallLimits
     name: bytes | None
     lease_ms: int
     context: RunContext
@@ -100,7 +100,7 @@ class Run:
         return items[: bisect_right(sizes, bytes_max)]
 
 
-class Runner(ABC):
+class CapabilityRunner(ABC):
     """Runs one kind of program. The executor queues, times and cancels its calls."""
 
     def __init__(self, shared: RunnerContext) -> None:
@@ -111,28 +111,30 @@ class Runner(ABC):
         """Whether the capability is of this kind."""
 
     @abstractmethod
-    async def call(self, run: Run, data: bytes) -> RunResult:
+    async def call(self, run: CapabilityRun, data: bytes) -> RunResult:
         """The outcome for one input. May also raise RunFailed, or OSError if nothing starts."""
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
+    async def call_several(
+        self, run: CapabilityRun, items: Sequence[bytes]
+    ) -> list[RunResult] | None:
         """The outcomes for a prefix of the items, from one call of the program.
 
         Empty if the call failed as a whole; None if the program takes one input at a time.
         """
         return None
 
-    def find_refusal(self, run: Run, data: bytes) -> RunResult | None:
+    def find_refusal(self, run: CapabilityRun, data: bytes) -> RunResult | None:
         """A failure if the input must not be run at all; None if it may run."""
         return None
 
-    def get_wall_s(self, run: Run) -> float:
+    def get_wall_s(self, run: CapabilityRun) -> float:
         return run.limits.wall_s
 
     def counts_for_health(self, result: RunResult) -> bool:
         """Whether the outcome counts when deciding if the capability is broken.
 
         False for a failure that a buyer can cause at will. Rejected inputs and exceeded limits need
-        no handling here: `Health` ignores them.
+        no handling here: `CapabilityHealth` ignores them.
         """
         return True
 

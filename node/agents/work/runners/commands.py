@@ -7,24 +7,24 @@ from functools import partial
 from econode.agents.calling import RunFailed, make_output_failure
 from econode.agents.worker_failures import make_exit_failure
 from node.agents.work.items import RunResult
-from node.agents.work.runners.base import Run, Runner
+from node.agents.work.runners.base import CapabilityRun, CapabilityRunner
 from node.agents.work.runners.files import run_call
 from node.agents.work.worker_process import OutputFlood
 from node.home.capability import CapabilitySpec
 from node.machine.programs import resolve_program
 
 
-class Commands(Runner):
+class Commands(CapabilityRunner):
     def handles(self, spec: CapabilitySpec) -> bool:
         return spec.kind == "command"
 
-    async def call(self, run: Run, data: bytes) -> RunResult:
+    async def call(self, run: CapabilityRun, data: bytes) -> RunResult:
         if run.spec.command is None:
             return await self.run_argv(run, data, run.spec.target)
         start = partial(self.run_argv, run, b"")
         return await run_call(run.spec.command, self.shared.folder, start, data)
 
-    async def run_argv(self, run: Run, data: bytes, argv: Sequence[str]) -> bytes:
+    async def run_argv(self, run: CapabilityRun, data: bytes, argv: Sequence[str]) -> bytes:
         """The output of a command, which runs within the limits. Raises RunFailed."""
         program, *arguments = argv
         program = resolve_program(program, self.shared.folder)

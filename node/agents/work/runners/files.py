@@ -19,7 +19,7 @@ from econode.formats.file_calls import find_extension, find_files
 from econode.formats.file_list import decode_with_files, encode_with_files
 from node.agents.work.context import NO_FILE
 from node.agents.work.items import RunResult
-from node.agents.work.runners.base import Run, Runner
+from node.agents.work.runners.base import CapabilityRun, CapabilityRunner
 from node.agents.work.worker_process import remove_tree
 from node.home.capability import CapabilitySpec
 from node.home.file_command import FileCommand, InvalidParameter
@@ -44,17 +44,17 @@ class _Call(msgspec.Struct, frozen=True):
     params: dict[str, str]
 
 
-class Staged(Runner):
+class Staged(CapabilityRunner):
     """Fetches and stores the files around the call of another runner."""
 
     def handles(self, spec: CapabilitySpec) -> bool:
         return spec.stages_files
 
-    async def call(self, run: Run, data: bytes) -> RunResult:
+    async def call(self, run: CapabilityRun, data: bytes) -> RunResult:
         return await _run_staged(self.shared.find(run.spec, skip=self), run, data)
 
 
-async def _run_staged(runner: Runner, run: Run, data: bytes) -> RunResult:
+async def _run_staged(runner: CapabilityRunner, run: CapabilityRun, data: bytes) -> RunResult:
     """Run one input in a fresh folder. Raises RunFailed or OSError.
 
     If the input names a file, the result names the output file. Otherwise the input is the file's

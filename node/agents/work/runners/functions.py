@@ -12,7 +12,7 @@ import trio
 from econode.agents import worker
 from econode.agents.worker_failures import decode_reply, make_exit_failure
 from node.agents.work.items import RunResult
-from node.agents.work.runners.base import Run, Runner, RunnerContext
+from node.agents.work.runners.base import CapabilityRun, CapabilityRunner, RunnerContext
 from node.agents.work.worker_process import WorkerEnded, WorkerProcess
 from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
@@ -23,7 +23,7 @@ IDLE_SECONDS_MAX = 60.0
 used."""
 
 
-class Functions(Runner):
+class Functions(CapabilityRunner):
     bounds_addresses = False
     """Whether the memory limit applies to a worker's address space."""
 
@@ -47,7 +47,7 @@ class Functions(Runner):
                 _, process = self._idle.pop()
                 nursery.start_soon(process.close)
 
-    async def call(self, run: Run, data: bytes) -> RunResult:
+    async def call(self, run: CapabilityRun, data: bytes) -> RunResult:
         process = await self._acquire()
         status = b""
         run.folder = process.folder
@@ -62,7 +62,9 @@ class Functions(Runner):
             await self._release(process, status)
         return decode_reply(status, payload, run.limits)
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
+    async def call_several(
+        self, run: CapabilityRun, items: Sequence[bytes]
+    ) -> list[RunResult] | None:
         if not (items := run.fit(items)):
             return []
         process = await self._acquire()

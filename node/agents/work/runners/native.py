@@ -34,7 +34,7 @@ from econode.runtime.function_call import NO_GPUS, locate
 from econode.runtime.sandbox import TRAILER_BYTES_MAX, parse_folder_trailer
 from node.agents.work.context import RunContext
 from node.agents.work.items import RunResult
-from node.agents.work.runners.base import Run, Runner, RunnerContext
+from node.agents.work.runners.base import CapabilityRun, CapabilityRunner, RunnerContext
 from node.agents.work.runners.native_inputs import fetch_lock, find_layout, prepare_turn, reject
 from node.home.capability import CapabilitySpec
 from node.home.folder import NATIVE_NAME
@@ -43,7 +43,7 @@ from node.machine.beat import await_beat
 from node.machine.priority import Priority
 from node.native.process import LandlockSandbox
 from node.native.promise import TARGET
-from node.native.sandbox import Bounds, Reply, Sandbox
+from node.native.sandbox import Bounds, Sandbox, SandboxReply
 from node.native.start_queue import StartQueue
 from node.sandbox import folders
 from node.sandbox.packages.environments import Environments, HeldEnvironment
@@ -98,7 +98,7 @@ class _WarmSandbox:
     expires_at_s: float = 0.0
 
 
-def _choose_bounds(run: Run, priority: Priority) -> Bounds:
+def _choose_bounds(run: CapabilityRun, priority: Priority) -> Bounds:
     """The seller's limits, with the memory and the cores that the task needs, if it says so."""
     limits = run.limits
     needs = run.context.terms.needs or Needs()
@@ -116,7 +116,7 @@ def _choose_bounds(run: Run, priority: Priority) -> Bounds:
     )
 
 
-class Native(Runner):
+class Native(CapabilityRunner):
     """The runner of buyers' functions. It caches package environments and idle sandboxes."""
 
     def __init__(self, shared: RunnerContext) -> None:
@@ -138,7 +138,7 @@ class Native(Runner):
     def handles(self, spec: CapabilitySpec) -> bool:
         return spec.target == TARGET
 
-    def get_wall_s(self, run: Run) -> float:
+    def get_wall_s(self, run: CapabilityRun) -> float:
         return float("inf")  # the sandbox times each call, without the build of its environment
 
     def counts_for_health(self, result: RunResult) -> bool:
@@ -164,10 +164,10 @@ class Native(Runner):
         while self._idle:
             await self._close_sandbox(self._idle.pop(0))
 
-    async def call(self, run: Run, data: bytes) -> RunResult:
+    async def call(self, run: CapabilityRun, data: bytes) -> RunResult:
         return (await self.call_several(run, [data]))[0]
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult]:
+    async def call_several(self, run: CapabilityRun, items: Sequence[bytes]) -> list[RunResult]:
         buyer = run.context.buyer
         if not self.has_index_grant(buyer):
             return await self._call_several(run, items, with_credentials=False)
@@ -188,7 +188,7 @@ class Native(Runner):
                 scope.cancel()
 
     async def _call_several(
-        self, run: Run, items: Sequence[bytes], with_credentials: bool
+        self, run: CapabilityRun, items: Sequence[bytes], with_credentials: bool
     ) -> list[RunResult]:
         limits = run.limits
         context = run.context
@@ -322,7 +322,7 @@ class Native(Runner):
         await self.environments.release(warm.environment)
 
 
-def find_native(runners: Iterable[Runner]) -> Native:
+def find_native(runners: Iterable[CapabilityRunner]) -> Native:
     return next(runner for runner in runners if isinstance(runner, Native))
 
 
@@ -361,7 +361,7 @@ async def _provide_files(
 
 
 async def _encode_result(
-    reply: Reply | RunFailed, warm: _WarmSandbox, context: RunContext
+    reply: SandboxReply | RunFailed, warm: _WarmSandbox, context: RunContext
 ) -> RunResult:
     """Store the files that a call returned, and encode its result with references to them."""
     if isinstance(reply, RunFailed):

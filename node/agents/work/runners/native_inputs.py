@@ -30,7 +30,7 @@ from econode.formats.folder_listing import (
     make_content_name,
 )
 from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
-from econode.machine.folder_layout import Content, DesiredFiles
+from econode.machine.folder_layout import DesiredFiles, FileRange
 from econode.machine.package_index import MACHINE
 from node.agents.work.context import RunContext
 from node.native import child
@@ -188,11 +188,11 @@ def _read_executables(file: NamedFile, path: Path) -> frozenset[str]:
 def _read_layout(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> DesiredFiles:
     with _LISTING_LOCK:  # else each worker would decode a new listing for itself
         listing, paths = _read_listing(listing_file, sources[listing_file])
-    contents: dict[str, Content] = {}
+    contents: dict[str, FileRange] = {}
     executables = _NO_EXECUTABLES
     for file, path in sources.items():
         if file.name in paths:
-            contents[paths[file.name]] = Content(path, 0, path.stat().st_size)
+            contents[paths[file.name]] = FileRange(path, 0, path.stat().st_size)
         elif file.name == EXECUTABLES_NAME:
             executables = _read_executables(file, path)
         elif file.name == BUNDLE_NAME:
@@ -200,7 +200,7 @@ def _read_layout(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> 
                 index = index_bundle(bundle, os.fstat(bundle.fileno()).st_size)
             for name, span in index.items():
                 if listing.get(name, FOLDER) != FOLDER:
-                    contents[name] = Content(path, *span)
+                    contents[name] = FileRange(path, *span)
     return DesiredFiles(listing, contents, executables)
 
 

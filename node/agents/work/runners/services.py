@@ -10,7 +10,7 @@ from econode.client.authorities import make_context
 from econode.errors import Error
 from node.agents.work.call_lines import CallLines
 from node.agents.work.items import RunResult
-from node.agents.work.runners.base import Run, Runner, RunnerContext
+from node.agents.work.runners.base import CapabilityRun, CapabilityRunner, RunnerContext
 from node.agents.work.service_route import ServiceRoute
 from node.agents.work.services import call_hosted, call_hosted_several, call_service
 from node.home.capability import CapabilitySpec
@@ -18,7 +18,7 @@ from node.home.capability import CapabilitySpec
 HTTP_CONNECT_S_MAX = 10.0
 
 
-class Services(Runner):
+class Services(CapabilityRunner):
     def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
         self._hirers = shared.hirers
@@ -53,7 +53,7 @@ class Services(Runner):
             self._connection_pools.popitem()[1].close()
         await self._client.aclose()
 
-    async def call(self, run: Run, data: bytes) -> RunResult:
+    async def call(self, run: CapabilityRun, data: bytes) -> RunResult:
         url = str(run.spec.target)
         bytes_max = run.limits.output_bytes_max
         emit = run.context.emit
@@ -68,7 +68,9 @@ class Services(Runner):
                 return output
         return await call_service(self._client, url, data, run.name, bytes_max, emit=emit)
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
+    async def call_several(
+        self, run: CapabilityRun, items: Sequence[bytes]
+    ) -> list[RunResult] | None:
         if not run.takes_several:
             return None
         if not (batch := run.fit(items)):

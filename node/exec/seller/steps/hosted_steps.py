@@ -11,7 +11,7 @@ from econode.exec.formats.messages import LOG_HEAD
 from econode.exec.formats.steps import FeedStep, StepProgress
 from econode.text.utf8 import split_unfinished
 from identity.errors import InvalidSchema
-from node.sandbox.containers.steps import Step
+from node.sandbox.containers.steps import StartedStep
 
 _KEPT_BYTES = 512 << 10
 """A step waits while so much of its output is unconfirmed."""
@@ -28,7 +28,9 @@ class HostedStep:
     """`run` reads the outputs. What background processes write after the end goes to `log_late`,
     which returns whether it had room."""
 
-    def __init__(self, step: Step, is_text: bool, log_late: Callable[[int, bytes], bool]) -> None:
+    def __init__(
+        self, step: StartedStep, is_text: bool, log_late: Callable[[int, bytes], bool]
+    ) -> None:
         self._step = step
         self._is_text = is_text
         self._log_late = log_late

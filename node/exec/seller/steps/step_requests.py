@@ -12,7 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from econode.agents.calling import RunFailed
-from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.manifest import EntryKind, ManifestEntry
 from econode.exec.formats.messages import Done, Order, Outcome
 from econode.exec.formats.states import RunState
 from econode.exec.formats.steps import (
@@ -30,7 +30,7 @@ from econode.exec.formats.steps import (
 from econode.text.quantities import render_duration
 from identity.errors import InvalidBytes
 from node.exec.queue.hosted import HostedRun
-from node.exec.queue.selling import Sales
+from node.exec.queue.selling import HostedSales
 from node.exec.seller.steps.edits import (
     add_content,
     drop_unchanged,
@@ -124,7 +124,7 @@ class StepServer:
 
     def __init__(self, node: NodeContext) -> None:
         self._storage = node.services[CommandStorage]
-        self._sales = node.services[Sales]
+        self._sales = node.services[HostedSales]
         self._hosts: dict[HostedRun, _Host] = {}
 
     async def run(self) -> None:
@@ -276,7 +276,9 @@ class StepServer:
         if request.is_whole_folder:  # such a buyer may also delete what the workspace has made
             differing = await _to_thread(drop_unchanged, edits, base)
             taken = {*request.named, *(entry.path for entry in differing)}
-            edits = [entry for entry in edits if entry.path in taken or entry.kind is Kind.DELETED]
+            edits = [
+                entry for entry in edits if entry.path in taken or entry.kind is EntryKind.DELETED
+            ]
         if edits and not (request.overwrites and request.known_changes is None):
             recipe = await self._storage.collect(space, run)
             changes = await _to_thread(space.store.read_manifest, recipe)
@@ -288,7 +290,9 @@ class StepServer:
                 return await self._add_changes(run, progress, recipe, request.known_changes)
         return await self._write(host, request, await _to_thread(add_content, edits, base))
 
-    async def _write(self, host: _Host, request: StartStep, edits: list[Entry]) -> StepProgress:
+    async def _write(
+        self, host: _Host, request: StartStep, edits: list[ManifestEntry]
+    ) -> StepProgress:
         run = host.run
         if not edits:
             return StepProgress(has_started=True)
@@ -303,7 +307,9 @@ class StepServer:
             name = min(unwritten)[:200].decode(errors="replace")
             remedy = "a step without edits can make its folder writable"
             raise OSError(0, f"the workspace cannot write {name}; {remedy}")
-        removed = {entry.path for entry in edits if entry.kind is not Kind.FOLDER} - set(unwritten)
+        removed = {entry.path for entry in edits if entry.kind is not EntryKind.FOLDER} - set(
+            unwritten
+        )
         gone = [*removed.intersection(unreported), *list_below(unreported, removed)]
         return StepProgress(
             True, unwritten=summarize_paths(unwritten), discarded=summarize_paths(gone)

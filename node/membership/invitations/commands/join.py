@@ -43,7 +43,7 @@ from node.membership.invitations.commands.sharing import (
     serves_only_own,
     settle_sharing,
 )
-from node.membership.invitations.commands.starting import Start, start_node
+from node.membership.invitations.commands.starting import NodeStart, start_node
 from node.membership.invitations.commands.volunteering import (
     VolunteerOption,
     has_volunteered,
@@ -179,7 +179,7 @@ def join(
     typed = read_invitation(line)
     invitation = _choose_light(typed, light, member or bool(volunteer))
     node_home = open_home(home)
-    start = Start(node_home, json, service)
+    start = NodeStart(node_home, json, service)
     has_joined = _has_joined(node_home, invitation)
     if has_joined and is_known_line(node_home.path, typed):
         note_line(node_home.path, typed)  # an earlier release has left no record
@@ -261,7 +261,7 @@ def _show_joined(home: Home, credits: int, as_json: bool) -> None:
     hint(f"next: {render_command('up', home=home.path)}", as_json)
 
 
-def _start_again(start: Start, invitation: Invitation, has_settings: bool) -> None:
+def _start_again(start: NodeStart, invitation: Invitation, has_settings: bool) -> None:
     """Start the node with the settings and rights that it has now, whatever the options say."""
     from node.membership.invitations.commands.refresh import add_addresses
 
@@ -272,7 +272,7 @@ def _start_again(start: Start, invitation: Invitation, has_settings: bool) -> No
     _start(start, {})
 
 
-def _start(start: Start, fields: dict[str, int]) -> None:
+def _start(start: NodeStart, fields: dict[str, int]) -> None:
     document = describe_home(start.home) | fields
     code = start_node(start)
     if not start.is_service:

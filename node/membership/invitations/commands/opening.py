@@ -12,7 +12,7 @@ from node.membership.invitations.commands.roles import LOOK_SECONDS
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.home.config import Network
+    from node.home.config import NetworkConfig
     from node.home.folder import Home
     from node.schemas.status import RouterPort
 
@@ -76,7 +76,7 @@ def settle_opening(home: Home, open_port: bool | None, *, may_ask: bool) -> None
         write_atomic(asked_path, b"The owner has chosen whether to open a port: see config.toml.\n")
 
 
-def ask_stun(network: Network) -> bool:
+def ask_stun(network: NetworkConfig) -> bool:
     explain_question(_STUN_QUESTION.format(servers=" or ".join(network.stun_servers)))
     return bool(ask_yes("Ask for the outside address?"))
 

@@ -9,7 +9,7 @@ from node.commands.asking import ask_before_start, ask_yes, explain_question, is
 from node.commands.common import hint, make_printable
 
 if TYPE_CHECKING:
-    from node.home.config import Capability
+    from node.home.config import CapabilityConfig
     from node.home.folder import Home
 
 ShareOption = Annotated[
@@ -180,7 +180,7 @@ def _ask_about_commands(home: Home) -> None:
             set_key(home.config_path, "sharing", "commands", "on" if allowed else "off")
 
 
-def _list_function_offers(home: Home) -> list[Capability]:
+def _list_function_offers(home: Home) -> list[CapabilityConfig]:
     from node.home.config_file import load_config
     from node.native.promise import TARGET
 

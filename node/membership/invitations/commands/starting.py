@@ -29,7 +29,7 @@ _ROLES_WAIT_SECONDS = 15.0
 """The greeting's last lines wait this long for the bond or the seat, which may take much longer."""
 
 
-class Start(NamedTuple):
+class NodeStart(NamedTuple):
     """One start of the node in `home`. Its steps run once the node responds.
 
     `take_roles` begins to post the bonds of a node that has just joined; without it, a seller's
@@ -43,7 +43,7 @@ class Start(NamedTuple):
     conclude: Callable[[NodeClient], None] | None = None
 
 
-def start_node(start: Start) -> int:
+def start_node(start: NodeStart) -> int:
     """Return the exit code: when the node has stopped, or once its service runs. Raises Problem."""
     home = start.home
     with home.lock():
@@ -59,12 +59,12 @@ def start_node(start: Start) -> int:
     return run_home(home, config)
 
 
-def _greet_while_running(start: Start, config: Config) -> None:
+def _greet_while_running(start: NodeStart, config: Config) -> None:
     with suppress(Problem):  # the node has stopped meanwhile, and reports that itself
         _greet(start, config)
 
 
-def _greet(start: Start, config: Config) -> None:
+def _greet(start: NodeStart, config: Config) -> None:
     as_json = start.as_json
     with wait_for_node(start.home) as client:
         tell_dashboard(start.home, as_json)
@@ -89,7 +89,7 @@ def _greet(start: Start, config: Config) -> None:
         roles.join()
 
 
-def _top_up_bond(start: Start, config: Config) -> threading.Thread | None:
+def _top_up_bond(start: NodeStart, config: Config) -> threading.Thread | None:
     def top_up() -> None:
         with wait_for_node(start.home) as client, suppress(Problem):  # as in the greeting
             keep_bond(start.home, client, start.as_json)
@@ -101,7 +101,7 @@ def _top_up_bond(start: Start, config: Config) -> threading.Thread | None:
     return thread
 
 
-def _print_next_command(start: Start) -> None:
+def _print_next_command(start: NodeStart) -> None:
     uses = "`econode exec COMMAND`, or econode.Executor in Python"
     hint(f"to use others' machines: {uses}", start.as_json)
     where = "" if start.is_service else ", in another terminal"

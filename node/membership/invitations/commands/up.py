@@ -34,7 +34,7 @@ from node.membership.invitations.commands.sharing import (
     ShareOption,
     settle_sharing,
 )
-from node.membership.invitations.commands.starting import Start, start_node
+from node.membership.invitations.commands.starting import NodeStart, start_node
 from node.membership.invitations.commands.volunteering import (
     VolunteerOption,
     record_volunteer_choice,
@@ -116,7 +116,7 @@ def _up(
         _store_relay(node_home, relay)
         settle_stun(node_home, stun, may_ask=not json)
     conclude = partial(_print_document if json else _print_invitation, node_home)
-    raise typer.Exit(start_node(Start(node_home, json, service, conclude=conclude)))
+    raise typer.Exit(start_node(NodeStart(node_home, json, service, conclude=conclude)))
 
 
 def _check_buyers(buyers: str | None, share: bool | None) -> None:

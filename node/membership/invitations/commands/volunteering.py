@@ -44,7 +44,7 @@ def record_volunteer_choice(home: Home, volunteer: bool | None, *, may_ask: bool
     from msgspec.structs import replace
 
     from node.home.config_file import load_config
-    from node.membership.seats.file import Request, read_seats, write_seats
+    from node.membership.seats.file import StoredSeatRequest, read_seats, write_seats
 
     genesis = home.load_genesis()
     is_light = load_config(home.config_path).network.light
@@ -75,7 +75,7 @@ def record_volunteer_choice(home: Home, volunteer: bool | None, *, may_ask: bool
         )
     request = seats.request
     if request is None or request.is_volunteer:
-        request = Request(None, is_volunteer=True) if volunteer else None
+        request = StoredSeatRequest(None, is_volunteer=True) if volunteer else None
     withdraws = not volunteer and home.has_history()
     write_seats(
         home, replace(seats, request=request, withdraws_offer=withdraws, has_asked_owner=True)

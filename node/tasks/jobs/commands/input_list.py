@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from econode.exec.folders.history import History, locate_history
+from econode.exec.folders.history import ProjectHistory, locate_history
 from econode.exec.sweeps.notes import NotedInput, load_failures, load_notes
 from econode.schemas.sweeps import InputShown
 from econode.text.quantities import render_duration
@@ -47,7 +47,10 @@ def list_inputs(client: NodeClient, job: str) -> list[dict[str, Any]]:
 def _read_history(folder: str, job: str) -> tuple[Sequence[NotedInput], dict[int, str]]:
     short_id = common.shorten(job)
     if locate_history(folder).exists():
-        with suppress(Problem), closing(History(folder)) as history:  # another user began the job
+        with (
+            suppress(Problem),
+            closing(ProjectHistory(folder)) as history,
+        ):  # another user began the job
             return load_notes(history, short_id).inputs, load_failures(history, short_id)
     return (), {}
 

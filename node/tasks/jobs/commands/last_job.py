@@ -3,7 +3,7 @@
 from contextlib import closing
 from pathlib import Path
 
-from econode.exec.folders.history import History, locate_history
+from econode.exec.folders.history import ProjectHistory, locate_history
 from node.commands.common import open_client, shorten
 from node.problem import Problem
 from node.tasks.jobs.routes import LIST
@@ -33,7 +33,7 @@ def _list_project_jobs(folder: Path) -> set[str]:
     """The short ids of the jobs of the innermost project that has any."""
     for root in map(str, (folder, *folder.parents)):
         if locate_history(root).exists():
-            with closing(History(root)) as history:
+            with closing(ProjectHistory(root)) as history:
                 if topics := history.list_topics("job " + 12 * "[0-9a-f]"):
                     return {topic.split()[1] for topic in topics}
     return set()

@@ -5,14 +5,14 @@ from collections.abc import Mapping, Sequence
 import msgspec
 import trio
 
-from node.calls.exchanges import Paid
-from node.calls.orders import Receipt
+from node.calls.exchanges import BilledCall
+from node.calls.orders import CallReceipt
 from node.home.config_calls import Panel
 from node.machine.clock import read_clock_ms
 from node.models.nesting import Json
 from node.models.panels import weights
-from node.models.panels.ballot import Ballot
-from node.models.panels.members import Call, Members, Reply
+from node.models.panels.ballot import PanelBallot
+from node.models.panels.members import PanelCall, PanelMembers, PanelReply
 from node.models.parts import make_id
 from node.problem import Problem
 from protocols.calls.metering import TokenMeter
@@ -48,17 +48,19 @@ def read_request(name: str, meter: TokenMeter) -> Json:
     return {key: value for key, value in request.items() if key not in ("stream", "stream_options")}
 
 
-class Sitting:
-    def __init__(self, panel: Panel, request: Json, members: Members, by: Sequence[float]) -> None:
+class PanelSession:
+    def __init__(
+        self, panel: Panel, request: Json, members: PanelMembers, by: Sequence[float]
+    ) -> None:
         """`by` are the members' weights."""
         self._panel = panel
         self._request = request
         self._members = members
         self._weights = by
 
-    async def decide(self) -> Reply:
+    async def decide(self) -> PanelReply:
         """Raises Problem only if no member has an answer."""
-        ballot = Ballot(self._weights)
+        ballot = PanelBallot(self._weights)
         self._members.quorum = (len(self._weights) + 1) // 2
         is_vote = self._panel.way == "vote"
         if is_vote:
@@ -84,10 +86,10 @@ class Sitting:
             return replies[winner]
         return await self._vote_again(ballot, sound)
 
-    async def _vote(self, ballot: Ballot) -> dict[int, Reply]:
+    async def _vote(self, ballot: PanelBallot) -> dict[int, PanelReply]:
         """Ask members until the vote is decided, and then cancel those that have not answered."""
-        replies: dict[int, Reply] = {}
-        calls: dict[int, Call] = {}
+        replies: dict[int, PanelReply] = {}
+        calls: dict[int, PanelCall] = {}
         news = trio.Event()
 
         async def ask(index: int) -> None:
@@ -105,7 +107,7 @@ class Sitting:
                 late_at = {x: self._members.find_late_at(calls[x]) for x in calls.keys() - replies}
                 for index in ballot.list_next([x for x in late_at if late_at[x] <= now]):
                     if index not in calls:
-                        calls[index] = Call()
+                        calls[index] = PanelCall()
                         nursery.start_soon(ask, index)
                 with trio.move_on_after(_LOOK_SECONDS):
                     await news.wait()
@@ -113,7 +115,7 @@ class Sitting:
                 calls[index].withdraw()
         return replies
 
-    async def _ask_judge(self, sound: Mapping[int, Reply]) -> Reply:
+    async def _ask_judge(self, sound: Mapping[int, PanelReply]) -> PanelReply:
         """The answers join the last message, since many templates refuse two of the user's."""
         *earlier, last = self._request["messages"]
         text, content = _JUDGE.format(_quote(list(sound.values()))), last.get("content")
@@ -125,7 +127,7 @@ class Sitting:
         request = self._request | {"messages": [*earlier, last]}
         return await self._members.ask(judge, "judge", request)
 
-    async def _vote_again(self, ballot: Ballot, sound: dict[int, Reply]) -> Reply:
+    async def _vote_again(self, ballot: PanelBallot, sound: dict[int, PanelReply]) -> PanelReply:
         """A member that fails now keeps its first answer."""
 
         def continue_chat(index: int) -> Json:
@@ -144,16 +146,16 @@ class Sitting:
         return sound[winner]
 
 
-def _may_replace(later: Reply, earlier: Reply) -> bool:
+def _may_replace(later: PanelReply, earlier: PanelReply) -> bool:
     """An answer that a limit has cut replaces no whole one."""
     return later.is_whole or not (later.problem or earlier.is_whole)
 
 
-def _quote(replies: Sequence[Reply]) -> str:
+def _quote(replies: Sequence[PanelReply]) -> str:
     return "\n".join(msgspec.json.encode(reply.text).decode() for reply in replies)
 
 
-def _explain_failure(replies: Sequence[Reply]) -> Problem:
+def _explain_failure(replies: Sequence[PanelReply]) -> Problem:
     """What all members share, such as a token's limit, reaches the client as it is."""
     problems = [reply.problem for reply in replies if reply.problem]
     if len({(each.type, each.status) for each in problems}) == 1 and problems[0].status < 500:
@@ -165,8 +167,8 @@ def _explain_failure(replies: Sequence[Reply]) -> Problem:
 
 
 def make_receipt(
-    meter: TokenMeter, chosen: Reply, replies: Sequence[Reply], by: Mapping[str, float]
-) -> Receipt:
+    meter: TokenMeter, chosen: PanelReply, replies: Sequence[PanelReply], by: Mapping[str, float]
+) -> CallReceipt:
     """The panel's answer as one seller's line, with the bills of all its calls.
 
     `by` has the members' weights.
@@ -181,7 +183,7 @@ def make_receipt(
     if graded := [reply.cost for reply in replies if reply.role == weights.ROLE]:
         calls.insert(0, {"role": weights.ROLE, "calls": len(graded), "cost": sum(graded)})
     refusal = chosen.receipt.paid.refusal
-    paid = Paid(
+    paid = BilledCall(
         sum(bill.price for bill in bills),
         sum(bill.inputs for bill in bills),
         sum(bill.outputs for bill in bills),
@@ -198,4 +200,4 @@ def make_receipt(
         "model": meter.request.model,
         "choices": [choice | {"finish_reason": finish}],
     }
-    return Receipt(chosen.receipt.seller, paid, [msgspec.json.encode(line)])
+    return CallReceipt(chosen.receipt.seller, paid, [msgspec.json.encode(line)])

@@ -1,8 +1,8 @@
 """The selling side of direct function calls: runs packs (batches of calls) in the sandboxes of the
 capability `native`, and measures their run time for the bill.
 
-A ware is anything that the feature `calls` sells. A pack's allowance is the most run time that its
-buyer pays for.
+A product is anything that the feature `calls` sells. A pack's allowance is the most run time that
+its buyer pays for.
 
 A pack runs in turns: stretches of time in which it has a worker process, before it gives way to
 other buyers.
@@ -24,8 +24,8 @@ from econode.agents.calling import RunFailed, make_output_failure
 from econode.formats.direct_packs import (
     ALLOWANCE_MS_MIN,
     DIRECT_BYTES_MAX,
-    Failure,
-    Head,
+    PackFailure,
+    PackHead,
     decode_input,
 )
 from econode.formats.file_list import NamedFile
@@ -39,15 +39,15 @@ from econode.formats.pack_format import (
     encode_result_parts,
 )
 from identity.errors import EconodeError
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.work.context import NO_FILE, RunContext
-from node.agents.work.executor import ExecutorClosed, Failed
+from node.agents.work.executor import ExecutorClosed, FailedRun
 from node.agents.work.items import FAILURES_MAX, RunResult
+from node.calls.products import CallFailed, CallWork, Product, TimedProducts
 from node.calls.sold_upkeep import UNFOLLOWED_SECONDS_MAX
-from node.calls.wares import CallFailed, TimedWares, Ware, Work
-from node.functions.turns import Turns
+from node.functions.turns import WorkerTurns
 from node.machine.clock import read_elapsed_ms
-from node.machine.turn import OVERRUN, Turn
+from node.machine.turn import OVERRUN, PackTurns
 from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
 from node.services.files import Files
@@ -67,17 +67,17 @@ _REASON_BYTES_MAX = 1_000
 _SELLER_FAULTS = ("unreachable", NO_FILE)
 
 
-class FunctionSales(TimedWares):
+class FunctionSales(TimedProducts):
     """Offers direct calls for each version of `native` that this node sells at a price per
     second.
     """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
-        self._turns = Turns(1)
+        self._offers = node.services[SoldCapabilities]
+        self._turns = WorkerTurns(1)
 
-    def make_wares(self, offered: OfferedCapability) -> dict[bytes, Ware]:
+    def make_products(self, offered: OfferedCapability) -> dict[bytes, Product]:
         # Use the price that the owner has set, not the one that the node has learned for tasks. The
         # learned price reflects the machine's speed, and so does billing by measured time, so the
         # speed would count twice.
@@ -89,16 +89,16 @@ class FunctionSales(TimedWares):
         per_ms = -(-with_margin_ppm // (PPM * 1_000))  # rounded up
         rates = Rates(0, make_rates(cost).per_input, min(per_ms, RATE_MAX))
         self._turns.slots = self._node.executor.get_load(offered.id).workers
-        ware = _FunctionWare(self._node, offered.id, rates, self._turns)
-        return {compute_functions_id(offered.id): ware}
+        product = _FunctionProduct(self._node, offered.id, rates, self._turns)
+        return {compute_functions_id(offered.id): product}
 
 
-class _FunctionWare:
+class _FunctionProduct:
     """Runs packs for one version of `native`. It shares the node's worker processes with tasks."""
 
     name = "functions"
 
-    def __init__(self, node: NodeContext, native: bytes, rates: Rates, turns: Turns) -> None:
+    def __init__(self, node: NodeContext, native: bytes, rates: Rates, turns: WorkerTurns) -> None:
         self._node = node
         self._capability_id = native
         self._turns = turns
@@ -106,12 +106,12 @@ class _FunctionWare:
         self.jobs = turns.slots
 
     def serves(self, buyer: bytes) -> bool:
-        return self._node.services[Offers].serves(self._capability_id, buyer)
+        return self._node.services[SoldCapabilities].serves(self._capability_id, buyer)
 
     def make_meter(self, data: bytes) -> TimeMeter:
         return TimeMeter(data, read_elapsed_ms)
 
-    async def run(self, work: Work) -> None:
+    async def run(self, work: CallWork) -> None:
         try:
             head, items = decode_input(work.data)
         except InvalidPack as error:
@@ -121,7 +121,7 @@ class _FunctionWare:
                 f"expected an allowance of at least {ALLOWANCE_MS_MIN} ms, got {head.allowance_ms}"
             )
             raise CallFailed("rejected", detail, "InvalidPack")
-        turn = work.turn = Turn((work.limit_ms or head.allowance_ms) / 1_000)
+        turn = work.turn = PackTurns((work.limit_ms or head.allowance_ms) / 1_000)
         turn.may_freeze = bool(work.limit_ms)
         results = _Results(len(items))
         try:
@@ -139,7 +139,7 @@ class _FunctionWare:
             await work.emit(part)
 
     async def _run_turns(
-        self, context: RunContext, head: Head, items: Sequence[bytes], results: _Results
+        self, context: RunContext, head: PackHead, items: Sequence[bytes], results: _Results
     ) -> None:
         turn = context.turn
         buyer = context.buyer
@@ -160,12 +160,12 @@ class _FunctionWare:
                 )
             if wait_scope.cancelled_caught:
                 return
-            if isinstance(outcome, Failed) and outcome.is_handed_back:
+            if isinstance(outcome, FailedRun) and outcome.is_handed_back:
                 turn.rewind(used_s)
                 return
             results.add(
                 [RunFailed("unreachable", outcome.detail)]
-                if isinstance(outcome, Failed)
+                if isinstance(outcome, FailedRun)
                 else outcome.results
             )
             results.must_stop |= turn.awaits_files
@@ -205,13 +205,13 @@ class _Results:
 
     def _record_failure(self, failed: RunFailed) -> ItemResult:
         if failed.reason == OVERRUN:
-            failure = Failure.ALLOWANCE
+            failure = PackFailure.ALLOWANCE
         elif failed.reason in _SELLER_FAULTS:
-            failure = Failure.SELLER
+            failure = PackFailure.SELLER
         else:
-            failure = Failure.CALL
+            failure = PackFailure.CALL
         self._failures += 1
-        self.must_stop |= failure is not Failure.CALL
+        self.must_stop |= failure is not PackFailure.CALL
         return REJECTED, (failure + failed.detail.encode(errors="replace"))[:_REASON_BYTES_MAX]
 
     def encode(self) -> list[bytes]:
@@ -226,7 +226,7 @@ class _Results:
         return [b"".join([*parts, last])]
 
 
-def _make_context(files: Files, work: Work, head: Head, pins: ExitStack) -> RunContext:
+def _make_context(files: Files, work: CallWork, head: PackHead, pins: ExitStack) -> RunContext:
     """Make the context of a pack's run. Its files are fetched from its buyer and the sellers that
     it names, and are kept until `pins` closes."""
     buyer = work.buyer

@@ -14,7 +14,7 @@ SHORT_ABSENCE_MS = 600_000
 """Absences up to this length are ignored: a restart or a change of address takes less time."""
 
 
-class Attendance:
+class UptimeRecord:
     """One member's record of who was connected.
 
     The member observes nothing while it is off itself, so callers also check an applicant's own

@@ -1,7 +1,8 @@
 """The buyer's sessions: one for each seller, with the calls under way and their bills.
 
-A deal is a session together with its tab: the payment channel to that seller. The buyer pays a bill
-by signing a new total. An exchange is one call; if its session breaks, the next one resumes it.
+A `Supplier` is one seller, with the session and the tab (payment channel) there. The buyer pays a
+bill by signing a new total. An exchange is one call; if its session breaks, the next one resumes
+it.
 """
 
 import logging
@@ -16,17 +17,17 @@ from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
 from node.calls.debts import Debts
 from node.calls.exchanges import (
+    BilledCall,
     BoughtCeiling,
     BoughtRun,
-    Deal,
-    Exchange,
-    Paid,
+    CallExchange,
+    Supplier,
     Unpaid,
 )
-from node.calls.market import Market, replace_unprintable
+from node.calls.market import CallMarket, replace_unprintable
 from node.calls.record_file import RecordFile
 from node.calls.totals import Totals
-from node.calls.wire import Wire, is_interactive, split
+from node.calls.wire import CallWire, is_interactive, split
 from node.logger.lines import about
 from node.machine.beat import read_trio_ms
 from node.machine.clock import read_clock_ms
@@ -58,22 +59,22 @@ _RETRY_SECONDS = 0.05
 _CallMessage = messages.Started | messages.Output | messages.Charge | messages.Bill | messages.Fail
 
 
-class Deals:
-    """Holds this buyer's deals, by seller. Their tabs are in the network's first committee."""
+class Suppliers:
+    """Holds this buyer's suppliers, by seller. Their tabs are in the network's first committee."""
 
-    def __init__(self, node: NodeContext, markets: dict[bytes, Market]) -> None:
+    def __init__(self, node: NodeContext, markets: dict[bytes, CallMarket]) -> None:
         self._node = node
-        self._wire = node.services[Wire]
+        self._wire = node.services[CallWire]
         self._totals = node.services[Totals]
         self._debts = node.services[Debts]
         self._markets = markets
-        self.all: dict[bytes, Deal] = {}
+        self.all: dict[bytes, Supplier] = {}
         self.runs = RecordFile(node.home.path / RUNS_FILE, BoughtRun, lambda run: run.id)
         self._account_limits: dict[bytes, int] = {}
         """By seller that works on account now: the highest total that it has quoted."""
         self._buffered_bytes = self.spent = 0
         self.nursery: trio.Nursery | None = None
-        self.on_ceiling_wanted: Callable[[Deal, Exchange], None] = lambda *_: None
+        self.on_ceiling_wanted: Callable[[Supplier, CallExchange], None] = lambda *_: None
         """Receives each answer whose seller has asked for a higher ceiling."""
         self._unsent_totals: dict[Tab, int] = {}
         """The tabs whose totals have grown with the messages at hand, each with its session."""
@@ -84,24 +85,24 @@ class Deals:
             raise Problem("not-ready", "the node is starting or stopping", status=503)
         return self.nursery
 
-    def get(self, seller: bytes) -> Deal:
-        """Return the deal with a seller, creating it if needed. Its cover is updated from the
+    def get(self, seller: bytes) -> Supplier:
+        """Return the `Supplier` of a seller, creating it if needed. Its cover is updated from the
         committee's log, and may be 0.
         """
         cover = self._totals.read_cover(self._node.key.public, seller)
-        if (deal := self.all.get(seller)) is None:
+        if (supplier := self.all.get(seller)) is None:
             tabs = self._open_tab(seller, cover.tab), self._open_tab(seller, ACCOUNT_TAB)
-            deal = self.all[seller] = Deal(*tabs)
-        elif deal.tab.terms.tab != cover.tab:
-            self.interrupt(deal, "the tab has ended", "well")
-            deal.tab = self._open_tab(seller, cover.tab)
-            exchanges = deal.exchanges
-            deal.exchanges = {}
+            supplier = self.all[seller] = Supplier(*tabs)
+        elif supplier.tab.terms.tab != cover.tab:
+            self.interrupt(supplier, "the tab has ended", "well")
+            supplier.tab = self._open_tab(seller, cover.tab)
+            exchanges = supplier.exchanges
+            supplier.exchanges = {}
             for exchange in exchanges.values():
-                self.add(deal, exchange, 0)
-        deal.tab.cover = cover.credits
-        deal.tab.credit = self._count_credit(deal)
-        return deal
+                self.add(supplier, exchange, 0)
+        supplier.tab.cover = cover.credits
+        supplier.tab.credit = self._count_credit(supplier)
+        return supplier
 
     def _open_tab(self, seller: bytes, number: int) -> Tab:
         key = self._node.key
@@ -126,11 +127,11 @@ class Deals:
         elif quote.rates is not None:
             self._account_limits.pop(seller, None)
 
-    def _count_credit(self, deal: Deal) -> int:
-        granted = self._account_limits.get(deal.seller, 0) - deal.account.amount
+    def _count_credit(self, supplier: Supplier) -> int:
+        granted = self._account_limits.get(supplier.seller, 0) - supplier.account.amount
         if granted <= 0 or not (self._debts.is_usable and self._debts.is_committee_unreachable):
             return 0
-        return min(granted, self._debts.count_affordable(deal.seller))
+        return min(granted, self._debts.count_affordable(supplier.seller))
 
     def wake(self) -> None:
         """Wake the calls that wait for a seller, so that they choose again."""
@@ -139,165 +140,176 @@ class Deals:
 
     # --- sessions -----------------------------------------------------------------------------
 
-    def begin(self, deal: Deal, *, is_free: bool = False) -> None:
-        """Begin a session with the deal's seller, if none exists, and there is something to pay
+    def begin(self, supplier: Supplier, *, is_free: bool = False) -> None:
+        """Begin a session with the supplier, if none exists, and there is something to pay
         with or to resume, or a call that `is_free`."""
-        can_pay = is_free or deal.tab.cover or deal.tab.credit
-        if deal.session is None and (can_pay or deal.exchanges):
-            deal.session = secrets.randbits(63)
-            deal.heard = deal.used = trio.current_time()
-            self._send_begin(deal, deal.session)
+        can_pay = is_free or supplier.tab.cover or supplier.tab.credit
+        if supplier.session is None and (can_pay or supplier.exchanges):
+            supplier.session = secrets.randbits(63)
+            supplier.heard = supplier.used = trio.current_time()
+            self._send_begin(supplier, supplier.session)
 
-    def _send_begin(self, deal: Deal, session: int) -> None:
-        if self.get(deal.seller) is not deal or deal.session != session or deal.is_ready:
+    def _send_begin(self, supplier: Supplier, session: int) -> None:
+        if (
+            self.get(supplier.seller) is not supplier
+            or supplier.session != session
+            or supplier.is_ready
+        ):
             return
-        cover = self._totals.read_cover(deal.tab.terms.buyer, deal.seller)
-        total = deal.tab.begin(cover.claimed, cover.escrowed)
-        self._store_total(deal.tab)
-        runs: list[Exchange | BoughtRun] = [*deal.exchanges.values(), *deal.delivered.values()]
+        cover = self._totals.read_cover(supplier.tab.terms.buyer, supplier.seller)
+        total = supplier.tab.begin(cover.claimed, cover.escrowed)
+        self._store_total(supplier.tab)
+        runs: list[CallExchange | BoughtRun] = [
+            *supplier.exchanges.values(),
+            *supplier.delivered.values(),
+        ]
         wanted = tuple(messages.WantedRun(run.id, run.paid) for run in runs[: messages.RUNS_MAX])
-        account = deal.account.begin() if self._debts.is_usable else UNSET
-        self._wire.send(deal.seller, messages.BeginSession(session, total, wanted, account))
+        account = supplier.account.begin() if self._debts.is_usable else UNSET
+        self._wire.send(supplier.seller, messages.BeginSession(session, total, wanted, account))
 
-    async def _begin_later(self, deal: Deal, session: int) -> None:
-        await trio.sleep(PING_SECONDS / 4 if deal.exchanges else _RETRY_SECONDS)
-        self._send_begin(deal, session)
+    async def _begin_later(self, supplier: Supplier, session: int) -> None:
+        await trio.sleep(PING_SECONDS / 4 if supplier.exchanges else _RETRY_SECONDS)
+        self._send_begin(supplier, session)
 
     def handle(self, peer: bytes, message: messages.ToBuyer) -> None:
         assert not isinstance(message, messages.Quote)
-        deal = self.all.get(peer)
-        if deal is None or deal.session != message.session:
+        supplier = self.all.get(peer)
+        if supplier is None or supplier.session != message.session:
             return
         if isinstance(message, messages.Gone):
-            self._on_gone(deal, message)
+            self._on_gone(supplier, message)
             return
-        if not (deal.is_ready or isinstance(message, messages.Ready)):
+        if not (supplier.is_ready or isinstance(message, messages.Ready)):
             return
-        deal.heard = trio.current_time()
+        supplier.heard = trio.current_time()
         try:
             if isinstance(message, messages.Ready):
-                self._on_ready(deal, message)
-            elif (exchange := deal.exchanges.get(message.call)) is not None:
-                self._handle_call_message(deal, exchange, message)
+                self._on_ready(supplier, message)
+            elif (exchange := supplier.exchanges.get(message.call)) is not None:
+                self._handle_call_message(supplier, exchange, message)
         except InvalidBytes as error:
             reason = f"it broke the protocol: {replace_unprintable(str(error))}"
-            self.interrupt(deal, reason, "cheated")
+            self.interrupt(supplier, reason, "cheated")
             logger.warning(
                 "a seller gets no calls for a day: %s",
                 reason,
                 extra=about("seller_cheated", seller=compute_peer_id(peer)),
             )
 
-    def _on_ready(self, deal: Deal, ready: messages.Ready) -> None:
-        if deal.is_ready:
+    def _on_ready(self, supplier: Supplier, ready: messages.Ready) -> None:
+        if supplier.is_ready:
             return
-        deal.tab.adopt(ready.total or b"")
-        self._store_total(deal.tab)
+        supplier.tab.adopt(ready.total or b"")
+        self._store_total(supplier.tab)
         if ready.account:
-            deal.account.adopt(ready.account)
-            self._store_total(deal.account)
-        deal.is_ready = True
+            supplier.account.adopt(ready.account)
+            self._store_total(supplier.account)
+        supplier.is_ready = True
         received = {call.run: call.received for call in ready.runs or ()}
-        wanted = {call.id for call in deal.exchanges.values()} | deal.delivered.keys()
+        wanted = {call.id for call in supplier.exchanges.values()} | supplier.delivered.keys()
         if given_up := received.keys() - wanted:
-            self.release(deal, list(given_up))
-        for exchange in list(deal.exchanges.values()):
-            if deal.is_ready:
-                self._resume(deal, exchange, received.get(exchange.id, 0))
+            self.release(supplier, list(given_up))
+        for exchange in list(supplier.exchanges.values()):
+            if supplier.is_ready:
+                self._resume(supplier, exchange, received.get(exchange.id, 0))
         self.wake()
 
-    def _resume(self, deal: Deal, exchange: Exchange, received: int | None) -> None:
+    def _resume(self, supplier: Supplier, exchange: CallExchange, received: int | None) -> None:
         """Continue a call. The seller has `received` bytes of its input; None means all."""
         exchange.frozen = None
         if received is None:
             if exchange.cancelled_at is not None:
                 exchange.cancelled_at = trio.current_time()
                 _fit_last_bill(exchange)
-            self.follow(deal, exchange)
+            self.follow(supplier, exchange)
         elif exchange.paid or exchange.meter.size:
-            self.end(deal, exchange, Unpaid("it has lost the call, probably by a restart"))
+            self.end(supplier, exchange, Unpaid("it has lost the call, probably by a restart"))
         elif exchange.data is None or exchange.cancelled_at is not None or self.nursery is None:
-            self.end(deal, exchange, Unpaid("it does not have the call", may_repeat=True))
+            self.end(supplier, exchange, Unpaid("it does not have the call", may_repeat=True))
         else:
             exchange.is_sent = received > 0
-            self.follow(deal, exchange)
-            self.nursery.start_soon(self.send_input, deal, exchange, deal.session, received)
+            self.follow(supplier, exchange)
+            self.nursery.start_soon(self.send_input, supplier, exchange, supplier.session, received)
 
-    def _on_gone(self, deal: Deal, gone: messages.Gone) -> None:
-        if gone.reason == "unknown" and not deal.is_ready and self.nursery is not None:
-            self.nursery.start_soon(self._begin_later, deal, gone.session)
+    def _on_gone(self, supplier: Supplier, gone: messages.Gone) -> None:
+        if gone.reason == "unknown" and not supplier.is_ready and self.nursery is not None:
+            self.nursery.start_soon(self._begin_later, supplier, gone.session)
             return
         detail = replace_unprintable(gone.detail) or "it has lost the session"
-        self.interrupt(deal, detail, "well" if deal.is_ready else "failed")
+        self.interrupt(supplier, detail, "well" if supplier.is_ready else "failed")
 
     def on_away(self, peer: bytes) -> None:
-        if (deal := self.all.get(peer)) is not None:
-            is_busy = deal.exchanges or not deal.is_ready
-            self.interrupt(deal, "the connection was lost", "failed" if is_busy else "well")
+        if (supplier := self.all.get(peer)) is not None:
+            is_busy = supplier.exchanges or not supplier.is_ready
+            self.interrupt(supplier, "the connection was lost", "failed" if is_busy else "well")
 
     def interrupt(
-        self, deal: Deal, reason: str, verdict: Literal["well", "failed", "cheated"]
+        self, supplier: Supplier, reason: str, verdict: Literal["well", "failed", "cheated"]
     ) -> None:
         """End a session, and the calls that cannot be resumed. Unless the verdict is "well", a
         failure is recorded against the seller; "cheated" means that it broke the protocol.
         """
         self._send_totals()
-        if deal.session is None:
+        if supplier.session is None:
             return
-        deal.session = None
-        deal.is_ready = False
+        supplier.session = None
+        supplier.is_ready = False
         is_resumed = verdict != "cheated"
-        if verdict != "well" and not (is_resumed and deal.exchanges):
+        if verdict != "well" and not (is_resumed and supplier.exchanges):
             for market in self._markets.values():
-                if record := market.records.get(deal.seller):
+                if record := market.records.get(supplier.seller):
                     record.note_failure(reason, read_trio_ms(), has_cheated=verdict == "cheated")
-        for exchange in list(deal.exchanges.values()):
+        for exchange in list(supplier.exchanges.values()):
             if not is_resumed or (exchange.cancelled_at is not None and exchange.run is None):
                 end = Unpaid(reason, may_repeat=verdict == "well", is_outage=verdict != "cheated")
-                self.end(deal, exchange, end)
+                self.end(supplier, exchange, end)
         self.wake()
 
     def check_sessions(self) -> None:
         """Ping the sellers that owe an answer, and drop idle sessions."""
         now = trio.current_time()
-        for seller, deal in list(self.all.items()):
-            if deal.session is not None and (deal.exchanges or not deal.is_ready):
-                self._ping_or_time_out(deal, deal.session, now)
-            elif now - deal.used > IDLE_SECONDS and not (deal.exchanges or deal.delivered):
+        for seller, supplier in list(self.all.items()):
+            if supplier.session is not None and (supplier.exchanges or not supplier.is_ready):
+                self._ping_or_time_out(supplier, supplier.session, now)
+            elif now - supplier.used > IDLE_SECONDS and not (
+                supplier.exchanges or supplier.delivered
+            ):
                 del self.all[seller]
 
-    def _ping_or_time_out(self, deal: Deal, session: int, now: float) -> None:
-        limit_s = RESUMED_SILENCE_SECONDS if deal.exchanges else SILENCE_SECONDS
+    def _ping_or_time_out(self, supplier: Supplier, session: int, now: float) -> None:
+        limit_s = RESUMED_SILENCE_SECONDS if supplier.exchanges else SILENCE_SECONDS
         cancel_times = (
-            exchange.cancelled_at or now for exchange in deal.exchanges.values() if deal.is_ready
+            exchange.cancelled_at or now
+            for exchange in supplier.exchanges.values()
+            if supplier.is_ready
         )
-        waiting_since = min(deal.heard, min(cancel_times, default=now))
+        waiting_since = min(supplier.heard, min(cancel_times, default=now))
         if now - waiting_since > limit_s:
-            self.interrupt(deal, f"it was silent for {limit_s:.0f} s", "failed")
-        elif deal.is_ready:
-            self._wire.send(deal.seller, messages.Ping(session))
+            self.interrupt(supplier, f"it was silent for {limit_s:.0f} s", "failed")
+        elif supplier.is_ready:
+            self._wire.send(supplier.seller, messages.Ping(session))
 
     # --- calls --------------------------------------------------------------------------------
 
-    def add(self, deal: Deal, exchange: Exchange, price_max: int) -> None:
+    def add(self, supplier: Supplier, exchange: CallExchange, price_max: int) -> None:
         """Enter a call, and reserve `price_max` of the cover for it."""
-        if not deal.exchanges:
-            deal.heard = trio.current_time()
-        exchange.call = deal.tab.open(price_max)
-        deal.exchanges[exchange.call] = exchange
+        if not supplier.exchanges:
+            supplier.heard = trio.current_time()
+        exchange.call = supplier.tab.open(price_max)
+        supplier.exchanges[exchange.call] = exchange
         if exchange.run is not None:
             self.runs.put(exchange.run)
 
     async def send_input(
-        self, deal: Deal, exchange: Exchange, session: int | None, start: int = 0
+        self, supplier: Supplier, exchange: CallExchange, session: int | None, start: int = 0
     ) -> None:
         """Send a call's input from the byte `start` on, for as long as the session lasts."""
         run = exchange.run
         is_urgent = is_interactive(len(exchange.data or b""), exchange.meter.is_timed)
         for piece, more in split((exchange.data or b"")[start:]):
-            await self._wire.wait_until_sendable(deal.seller, len(piece), is_urgent=is_urgent)
+            await self._wire.wait_until_sendable(supplier.seller, len(piece), is_urgent=is_urgent)
             has_ended = exchange.end is not None or exchange.cancelled_at is not None
-            if session is None or deal.session != session or has_ended:
+            if session is None or supplier.session != session or has_ended:
                 return
             exchange.is_sent = True
             call = messages.Call(
@@ -314,13 +326,13 @@ class Deals:
                 ceiling=exchange.ceiling.amount if exchange.ceiling else UNSET,
                 budget=exchange.ceiling.budget if exchange.ceiling else UNSET,
             )
-            self._wire.send(deal.seller, call)
+            self._wire.send(supplier.seller, call)
 
-    def follow(self, deal: Deal, exchange: Exchange) -> None:
+    def follow(self, supplier: Supplier, exchange: CallExchange) -> None:
         """Send a call's output offset and ceiling to the seller, unless the next session will."""
-        if deal.session is not None and deal.is_ready and exchange.is_sent:
+        if supplier.session is not None and supplier.is_ready and exchange.is_sent:
             follow = messages.Follow(
-                deal.session,
+                supplier.session,
                 exchange.call,
                 exchange.id,
                 offset=exchange.meter.size if exchange.wants_output else None,
@@ -329,9 +341,11 @@ class Deals:
                 ceiling=exchange.ceiling.amount if exchange.ceiling else UNSET,
                 final=bool(exchange.ceiling and exchange.ceiling.refusal) or UNSET,
             )
-            self._wire.send(deal.seller, follow)
+            self._wire.send(supplier.seller, follow)
 
-    def _handle_call_message(self, deal: Deal, exchange: Exchange, message: _CallMessage) -> None:
+    def _handle_call_message(
+        self, supplier: Supplier, exchange: CallExchange, message: _CallMessage
+    ) -> None:
         if exchange.run is not None and isinstance(exchange.meter, TimeMeter):
             # Some virtual machines stop every clock but the wall clock while they are suspended.
             exchange.meter.backdate(read_clock_ms() - exchange.run.began_ms)
@@ -340,13 +354,13 @@ class Deals:
                 exchange.is_started = exchange.meter.has_limits
                 exchange.news.set()
             case messages.Output():
-                self._handle_output(deal, exchange, message.data)
+                self._handle_output(supplier, exchange, message.data)
             case messages.Charge() if exchange.ceiling is not None:
-                self._handle_answer_charge(deal, exchange, exchange.ceiling, message)
+                self._handle_answer_charge(supplier, exchange, exchange.ceiling, message)
             case messages.Charge():
-                self._handle_run_charge(deal, exchange, message)
+                self._handle_run_charge(supplier, exchange, message)
             case messages.Bill():
-                self._handle_bill(deal, exchange, message)
+                self._handle_bill(supplier, exchange, message)
             case messages.Fail():
                 code = replace_unprintable(message.code) if message.failure == "rejected" else None
                 detail = replace_unprintable(message.detail) or "it gave no reason"
@@ -354,16 +368,16 @@ class Deals:
                 is_prompt = trio.current_time() < exchange.began_at + SILENCE_SECONDS
                 report = message.report or b""
                 end = Unpaid(detail, code, is_blameless, report, is_refusal=is_prompt)
-                self.end(deal, exchange, end)
+                self.end(supplier, exchange, end)
 
-    def _handle_output(self, deal: Deal, exchange: Exchange, data: bytes) -> None:
+    def _handle_output(self, supplier: Supplier, exchange: CallExchange, data: bytes) -> None:
         if not (data and exchange.wants_output):
             raise InvalidSchema("an empty or unwanted piece of output")
         pieces = exchange.meter.feed(data)
         exchange.first_at = exchange.first_at or trio.current_time()
-        deal.tab.has_answered = True
+        supplier.tab.has_answered = True
         if exchange.meter.is_timed:
-            self._wire.grant_read_allowance(deal.seller, len(data))
+            self._wire.grant_read_allowance(supplier.seller, len(data))
         if exchange.cancelled_at is None:
             exchange.pieces += pieces
             size = len(data) + _PIECE_OVERHEAD_BYTES * max(1, len(pieces))
@@ -371,17 +385,19 @@ class Deals:
             self._buffered_bytes += size
             exchange.news.set()
             if self._buffered_bytes > OUTPUT_BYTES_HELD_MAX:
-                self.cancel(deal, exchange)
+                self.cancel(supplier, exchange)
 
-    def _handle_run_charge(self, deal: Deal, exchange: Exchange, charge: messages.Charge) -> None:
+    def _handle_run_charge(
+        self, supplier: Supplier, exchange: CallExchange, charge: messages.Charge
+    ) -> None:
         if exchange.run is None:
             raise InvalidSchema("it billed a call before its end")
         check_charge(charge, exchange.rates, exchange.meter, exchange.paid)
         exchange.frozen = charge.frozen
         if charge.price:
             self._record_payment(exchange, charge.price, charge.run_ms)
-            deal.tab.release_call(exchange.call)
-            self._pay(deal, charge, charge.price, calls=0)
+            supplier.tab.release_call(exchange.call)
+            self._pay(supplier, charge, charge.price, calls=0)
         if charge.ended and exchange.payer is not None:
             exchange.run.has_ended = True
             exchange.run.ceiling_ms = exchange.meter.outputs_max = charge.run_ms
@@ -389,7 +405,11 @@ class Deals:
             exchange.payer.release()
 
     def _handle_answer_charge(
-        self, deal: Deal, exchange: Exchange, ceiling: BoughtCeiling, charge: messages.Charge
+        self,
+        supplier: Supplier,
+        exchange: CallExchange,
+        ceiling: BoughtCeiling,
+        charge: messages.Charge,
     ) -> None:
         check_answer_charge(charge, exchange.rates, exchange.meter, ceiling.paid)
         ceiling.wanted = min(charge.wanted or 0, bound_ceiling(exchange.rates, exchange.meter))
@@ -397,15 +417,15 @@ class Deals:
         ceiling.frozen_at = trio.current_time() if is_frozen else None
         if charge.price:
             self._record_payment(exchange, charge.price, 0)
-            deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
-            self._pay(deal, charge, charge.price, calls=0)
+            supplier.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
+            self._pay(supplier, charge, charge.price, calls=0)
             self._send_totals()  # the seller raises no ceiling before its charges are signed
-        self.on_ceiling_wanted(deal, exchange)
+        self.on_ceiling_wanted(supplier, exchange)
         if charge.frozen and (charge.wanted or 0) > max(ceiling.wanted, ceiling.amount):
             ceiling.refusal = "the seller counts more tokens than it has sent"
-            self.follow(deal, exchange)
+            self.follow(supplier, exchange)
 
-    def _handle_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:
+    def _handle_bill(self, supplier: Supplier, exchange: CallExchange, bill: messages.Bill) -> None:
         if exchange.cancelled_at is None and not exchange.meter.is_answer:
             raise InvalidSchema("it billed a call without an answer")
         due = check_bill(bill, exchange.rates, exchange.meter, exchange.paid)
@@ -415,17 +435,17 @@ class Deals:
             age_ms = max(run_ms, read_clock_ms() - exchange.run.began_ms)
             run_ms = min(bill.ran_ms, age_ms * messages.WINDOW_MAX)
         self._record_payment(exchange, due, run_ms)
-        self._pay(deal, bill, due, calls=1)
+        self._pay(supplier, bill, due, calls=1)
         refusal = exchange.ceiling.refusal if exchange.ceiling else ""
-        paid = Paid(price, bill.inputs, bill.outputs, bill.report or b"", refusal)
-        self.end(deal, exchange, paid)
+        paid = BilledCall(price, bill.inputs, bill.outputs, bill.report or b"", refusal)
+        self.end(supplier, exchange, paid)
         if exchange.run is not None and exchange.cancelled_at is not None:
-            self.release(deal, [exchange.id])
-        self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run_ms, price)
+            self.release(supplier, [exchange.id])
+        self._wire.on_billed(supplier.tab.terms.buyer, supplier.seller, run_ms, price)
         if exchange.meter.is_timed:
-            self._wire.grant_read_allowance(deal.seller, 0, messages=2)
+            self._wire.grant_read_allowance(supplier.seller, 0, messages=2)
 
-    def _record_payment(self, exchange: Exchange, price: int, run_ms: int) -> None:
+    def _record_payment(self, exchange: CallExchange, price: int, run_ms: int) -> None:
         """Record a payment before it is signed, so that no crash can cause a second one."""
         if (ceiling := exchange.ceiling) is not None:
             if ceiling.paid + price > ceiling.amount:
@@ -443,9 +463,9 @@ class Deals:
         self.spent += price
 
     def _pay(
-        self, deal: Deal, bill: messages.Bill | messages.Charge, price: int, calls: int
+        self, supplier: Supplier, bill: messages.Bill | messages.Charge, price: int, calls: int
     ) -> None:
-        tab = deal.account if bill.on_account else deal.tab
+        tab = supplier.account if bill.on_account else supplier.tab
         tab.pay(price, calls)
         self._unsent_totals[tab] = bill.session
 
@@ -459,36 +479,38 @@ class Deals:
                 tab.terms.seller, messages.Pay(session, tab.signed, on_account or UNSET)
             )
 
-    def end(self, deal: Deal, exchange: Exchange, end: Paid | Unpaid) -> None:
-        self.remove(deal, exchange, end)
+    def end(self, supplier: Supplier, exchange: CallExchange, end: BilledCall | Unpaid) -> None:
+        self.remove(supplier, exchange, end)
         run = exchange.run
         if isinstance(end, Unpaid):
             if exchange.paid:
                 run_ms = run.paid_ms if run else 0
-                self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run_ms, exchange.paid)
-            self.release(deal, [exchange.id])
+                self._wire.on_billed(
+                    supplier.tab.terms.buyer, supplier.seller, run_ms, exchange.paid
+                )
+            self.release(supplier, [exchange.id])
         elif run is not None:
-            deal.delivered[run.id] = run
+            supplier.delivered[run.id] = run
 
-    def remove(self, deal: Deal, exchange: Exchange, end: Paid | Unpaid) -> None:
+    def remove(self, supplier: Supplier, exchange: CallExchange, end: BilledCall | Unpaid) -> None:
         """End an exchange for its caller, without notifying the seller."""
-        del deal.exchanges[exchange.call]
-        deal.tab.release_call(exchange.call)
-        deal.used = trio.current_time()
+        del supplier.exchanges[exchange.call]
+        supplier.tab.release_call(exchange.call)
+        supplier.used = trio.current_time()
         exchange.end = end
         exchange.on_end(end)
         exchange.news.set()
 
-    def release(self, deal: Deal, ids: list[bytes]) -> None:
+    def release(self, supplier: Supplier, ids: list[bytes]) -> None:
         """Forget runs. A seller that misses the message drops them with the next session."""
         self._send_totals()  # else the seller would count them as unpaid
         for id_ in ids:
-            deal.delivered.pop(id_, None)
+            supplier.delivered.pop(id_, None)
             self.runs.remove(id_)
-        if deal.session is not None and deal.is_ready:
-            self._wire.send(deal.seller, messages.Release(deal.session, tuple(ids)))
+        if supplier.session is not None and supplier.is_ready:
+            self._wire.send(supplier.seller, messages.Release(supplier.session, tuple(ids)))
 
-    def take_pieces(self, exchange: Exchange) -> list[bytes]:
+    def take_pieces(self, exchange: CallExchange) -> list[bytes]:
         """Remove and return the output that has arrived since the last take."""
         pieces = exchange.pieces
         exchange.pieces = []
@@ -496,7 +518,7 @@ class Deals:
         exchange.held_bytes = 0
         return pieces
 
-    def cancel(self, deal: Deal, exchange: Exchange) -> None:
+    def cancel(self, supplier: Supplier, exchange: CallExchange) -> None:
         """Stop a call. A run at an unreachable seller is paid later, for its time until now."""
         if exchange.end is not None or exchange.cancelled_at is not None:
             return
@@ -506,13 +528,13 @@ class Deals:
             age_ms = max(read_clock_ms() - run.began_ms, exchange.meter.limit(0, run.limit_ms)[1])
             run.ceiling_ms = min(run.ceiling_ms, age_ms)
             self.runs.put(run)
-        if exchange.is_sent and deal.session is not None and deal.is_ready:
-            self._wire.send(deal.seller, messages.Cancel(deal.session, exchange.call))
+        if exchange.is_sent and supplier.session is not None and supplier.is_ready:
+            self._wire.send(supplier.seller, messages.Cancel(supplier.session, exchange.call))
         elif run is None or not exchange.is_sent:
-            self.end(deal, exchange, Unpaid("it was cancelled", may_repeat=True))
+            self.end(supplier, exchange, Unpaid("it was cancelled", may_repeat=True))
 
 
-def _fit_last_bill(exchange: Exchange) -> None:
+def _fit_last_bill(exchange: CallExchange) -> None:
     """Lower a cancelled run's ceiling to what its funds, which were released, can still pay."""
     run = exchange.run
     payer = exchange.payer

@@ -29,8 +29,8 @@ from econode.exec.formats.messages import (
 from econode.exec.formats.queue_messages import (
     MEMBERS_AT_ONCE,
     Add,
+    ArrayMember,
     ListQueue,
-    Member,
     QueueListing,
     SetPause,
     Survey,
@@ -41,7 +41,7 @@ from econode.exec.formats.states import RunState
 from econode.exec.formats.sweep_rules import UNREACHABLE
 from econode.schemas.sweeps import SweepInput
 from node.exec.queue.store import Key, RunStore
-from protocols.exec.placing import FULL_TRUST, REST_SECONDS, Placement, View
+from protocols.exec.placing import FULL_TRUST, REST_SECONDS, SlotView, SweepPlacement
 from protocols.exec.sweeps import FORGOTTEN, Array, SweepRecord
 
 Ask = Callable[[bytes, messages.Request], Awaitable[messages.Response | None]]
@@ -59,7 +59,7 @@ def make_key(sweep: SweepRecord) -> Key:
     return "attended" if sweep.is_attended else "sweep", b"", sweep.job
 
 
-class Shepherd:
+class SweepSupervisor:
     """Takes one sweep to its end. Call `step` for each array about every second."""
 
     def __init__(
@@ -71,7 +71,7 @@ class Shepherd:
         read_trust: Callable[[bytes], int] = lambda _: FULL_TRUST,
     ) -> None:
         self.sweep = sweep
-        self.views = defaultdict[Array, View](View)
+        self.views = defaultdict[Array, SlotView](SlotView)
         self._store = store
         self._ask = ask
         self._read_clock_s = read_clock_s
@@ -83,10 +83,10 @@ class Shepherd:
         """The arrays whose last withdrawal has got no answer."""
         self._saved = b""
 
-    def look(self) -> Placement:
+    def look(self) -> SweepPlacement:
         for array in self.sweep.arrays:
             self.views[array].trust = self._read_trust(array.seller)
-        return Placement(self.sweep, self.views, trio.current_time())
+        return SweepPlacement(self.sweep, self.views, trio.current_time())
 
     async def save(self) -> None:
         """Make the record durable. Raises OSError."""
@@ -300,5 +300,5 @@ class Shepherd:
             await self._ask(array.seller, Add(array.sale, (), is_last=True))
 
 
-def _make_member(run: bytes, given: SweepInput) -> Member:
-    return Member(run, given.argv, dict(given.variables), given.manifest)
+def _make_member(run: bytes, given: SweepInput) -> ArrayMember:
+    return ArrayMember(run, given.argv, dict(given.variables), given.manifest)

@@ -1,7 +1,7 @@
-"""The wares of this node: the capabilities and models that it sells by direct call.
+"""The products of this node: the capabilities and models that it sells by direct call.
 
-A direct call goes from a buyer straight to this node, without a task. A ware runs the call, and
-counts its units (bytes, tokens or milliseconds). The units times the ware's rates give the bill.
+A direct call goes from a buyer straight to this node, without a task. A product runs the call, and
+counts its units (bytes, tokens or milliseconds). The units times the product's rates give the bill.
 """
 
 from abc import ABC, abstractmethod
@@ -15,9 +15,9 @@ from crdt.facts import OfferedCapability
 from crdt.facts.tasks import FileRef
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.keys import compute_peer_id
-from node.agents.capabilities import Offers
+from node.agents.capabilities import SoldCapabilities
 from node.agents.work.context import Emit, RunContext
-from node.agents.work.executor import ExecutorClosed, Failed
+from node.agents.work.executor import ExecutorClosed, FailedRun
 from node.calls.sold_ceiling import SoldCeiling
 from node.machine.beat import read_trio_ms
 from node.native.promise import NAME as NATIVE
@@ -59,12 +59,12 @@ class Stopwatch(Protocol):
 
 
 @dataclass(slots=True)
-class Work:
+class CallWork:
     """One call at its seller.
 
-    The ware keeps `units` (of input and output) up to date: they are billed, even if the buyer
-    cancels the call after some output. `emit` sends output and counts it in `meter`. A ware that is
-    paid by time sets `turn`, whose stopwatch then gives the units of output.
+    The product keeps `units` (of input and output) up to date: they are billed, even if the buyer
+    cancels the call after some output. `emit` sends output and counts it in `meter`. A product that
+    is paid by time sets `turn`, whose stopwatch then gives the units of output.
     """
 
     buyer: bytes
@@ -88,7 +88,7 @@ class Work:
     report: bytes = b""
     """The usage that a model's server has reported, as JSON."""
     update_units: Callable[[], None] = lambda: None
-    """Updates `units`, `discount` and `report`, for a ware that computes them only on demand."""
+    """Updates `units`, `discount` and `report`, for a product that computes them only on demand."""
     yields: bool = False
     """Whether the owner's own call of a model has a low priority."""
 
@@ -106,7 +106,7 @@ class Work:
         return self.meter.limit(inputs, self.turn.read_ms() if self.turn else outputs)
 
 
-class Ware(Protocol):
+class Product(Protocol):
     """A capability or a model, as it is sold now."""
 
     @property
@@ -124,7 +124,7 @@ class Ware(Protocol):
     def make_meter(self, data: bytes) -> ByteMeter:
         """Make the meter that counts the units of a call with this input. Raises InvalidBytes."""
 
-    async def run(self, work: Work) -> None:
+    async def run(self, work: CallWork) -> None:
         """Run a call, and pass its output to `work.emit`. Raises CallFailed."""
 
 
@@ -135,7 +135,7 @@ def takes_calls(offered: OfferedCapability) -> bool:
     return not offered.files and offered.name not in (NATIVE, ACCEPTED_CAPABILITY)
 
 
-class ModelWare(Ware, Protocol):
+class ModelProduct(Product, Protocol):
     """A language model on sale. Its calls may have token limits."""
 
     @property
@@ -145,13 +145,13 @@ class ModelWare(Ware, Protocol):
     def describe_load(self, buyer: bytes) -> ModelLoad: ...
 
 
-class _CapabilityWare:
+class _CapabilityProduct:
     """A capability that the node's own processes run. Its calls queue here, so that a task waits
     behind at most one of them."""
 
     def __init__(self, node: NodeContext, offered: OfferedCapability) -> None:
         self._executor = node.executor
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._id = offered.id
         self._limiter = trio.CapacityLimiter(1)
         self.update(offered)
@@ -174,7 +174,7 @@ class _CapabilityWare:
     def make_meter(self, data: bytes) -> ByteMeter:
         return ByteMeter(data)
 
-    async def run(self, work: Work) -> None:
+    async def run(self, work: CallWork) -> None:
         if self.pricer is not None:
             self.pricer.calls.note_call(read_trio_ms())
         work.units = (len(work.data), 0)
@@ -184,42 +184,43 @@ class _CapabilityWare:
                 outcome = await self._executor.execute(self._id, work.data, context=context)
         except ExecutorClosed:
             raise CallFailed("failed", "the seller's node is stopping") from None
-        if isinstance(outcome, Failed):
+        if isinstance(outcome, FailedRun):
             code = outcome.rejection or ""
             raise CallFailed("rejected" if code else "failed", outcome.detail, code)
         if rest := outcome.output[work.meter.size :]:
             await work.emit(rest)
 
 
-class _FreeWare:
-    """A ware without its price."""
+class _FreeProduct:
+    """A product without its price."""
 
     rates = Rates(0, 0, 0)
 
-    def __init__(self, ware: Ware) -> None:
-        self.name = ware.name
-        self.jobs = ware.jobs
-        self.serves = ware.serves
-        self.make_meter = ware.make_meter
-        self.run = ware.run
+    def __init__(self, product: Product) -> None:
+        self.name = product.name
+        self.jobs = product.jobs
+        self.serves = product.serves
+        self.make_meter = product.make_meter
+        self.run = product.run
 
 
-class TimedWares(ABC):
+class TimedProducts(ABC):
     """A service that sells run time by the millisecond."""
 
     @abstractmethod
-    def make_wares(self, offered: OfferedCapability) -> dict[bytes, Ware]:
-        """The wares, by id, that sell an offered capability's run time."""
+    def make_products(self, offered: OfferedCapability) -> dict[bytes, Product]:
+        """The products, by id, that sell an offered capability's run time."""
 
 
-class StoredWare(ABC):
-    """A service that sells the ware `id`, whose calls wait in a stored queue."""
+class StoredProduct(ABC):
+    """A service that sells the product `id`, whose calls wait in a stored queue."""
 
     id: bytes
 
     @abstractmethod
-    def make_ware(self, timed: Ware) -> Ware | str:
-        """The ware, with the price and the buyers of a `timed` one; or why it is not for sale."""
+    def make_product(self, timed: Product) -> Product | str:
+        """The product, with the price and the buyers of a `timed` one; or why it is not for
+        sale."""
 
     @abstractmethod
     def make_bid(self, buyer: bytes, posted: Rates) -> RunBid: ...
@@ -229,20 +230,20 @@ class StoredWare(ABC):
         """Whether a call with this input may have the rates that it has `named`."""
 
 
-class Wares:
-    """Finds the ware that a buyer asks for. The feature `models` keeps `models` up to date."""
+class Products:
+    """Finds the product that a buyer asks for. The feature `models` keeps `models` up to date."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
-        self.models: dict[bytes, ModelWare] = {}
-        self._stored = node.services.list_of(StoredWare)
-        self._timed: dict[bytes, Ware] = {}
-        self._capabilities: dict[bytes, _CapabilityWare] = {}
+        self._offers = node.services[SoldCapabilities]
+        self.models: dict[bytes, ModelProduct] = {}
+        self._stored = node.services.list_of(StoredProduct)
+        self._timed: dict[bytes, Product] = {}
+        self._capabilities: dict[bytes, _CapabilityProduct] = {}
         self._cache_stamp = (-1, 0.0)
 
-    def find(self, capability: bytes, buyer: bytes) -> Ware | str:
-        """Return the ware for a capability's id, or a text that says why this buyer cannot
+    def find(self, capability: bytes, buyer: bytes) -> Product | str:
+        """Return the product for a capability's id, or a text that says why this buyer cannot
         have it.
         """
         main = self._node.main
@@ -250,24 +251,24 @@ class Wares:
             return "it is a light node, which takes calls only from version 6 of the rules on"
         if refusal := self.find_refusal(buyer):
             return refusal
-        self._refresh_wares()
-        ware: Ware | None = self.models.get(capability) or self._capabilities.get(capability)
-        ware = ware or self._timed.get(capability)
-        if ware is None:
+        self._refresh_products()
+        product: Product | None = self.models.get(capability) or self._capabilities.get(capability)
+        product = product or self._timed.get(capability)
+        if product is None:
             if not ((stored := self.find_stored(capability)) and self._timed):
                 return "it does not offer that now"
-            base_ware = next(iter(self._timed.values()))
-            ware_or_refusal = stored.make_ware(base_ware)
-            if isinstance(ware_or_refusal, str):
-                return ware_or_refusal
-            ware = ware_or_refusal
-        if not ware.serves(buyer):
+            base_product = next(iter(self._timed.values()))
+            product_or_refusal = stored.make_product(base_product)
+            if isinstance(product_or_refusal, str):
+                return product_or_refusal
+            product = product_or_refusal
+        if not product.serves(buyer):
             return "it serves other buyers only"
         if (pricer := self._offers.pricers.get(capability)) and pricer.quote is None:
             return "it names no price for calls now"
         free_peers = self._offers.sharing.free
         is_free = free_peers and self.is_timed(capability) and compute_peer_id(buyer) in free_peers
-        return _FreeWare(ware) if is_free else ware
+        return _FreeProduct(product) if is_free else product
 
     def note_request(self, capability: bytes, buyer: bytes) -> bool:
         """Note a request for a quote. Returns whether the owner's code sets that quote."""
@@ -304,42 +305,42 @@ class Wares:
         return "its owner has paused sharing" if self._offers.suspension_reason else ""
 
     def choose_any(self, buyer: bytes) -> bytes:
-        """The id of some ware that this buyer can have; empty if there is none."""
-        self._refresh_wares()
-        wares = {**self._timed, **self.models, **self._capabilities}
-        return next((id_ for id_, ware in wares.items() if ware.serves(buyer)), b"")
+        """The id of some product that this buyer can have; empty if there is none."""
+        self._refresh_products()
+        products = {**self._timed, **self.models, **self._capabilities}
+        return next((id_ for id_, product in products.items() if product.serves(buyer)), b"")
 
     def find_timed_rate(self) -> int | None:
         """The posted price of a millisecond on one core; None if this machine sells no time."""
-        self._refresh_wares()
-        return next((ware.rates.per_output for ware in self._timed.values()), None)
+        self._refresh_products()
+        return next((product.rates.per_output for product in self._timed.values()), None)
 
     def is_timed(self, capability: bytes) -> bool:
         return capability in self._timed or self.is_stored(capability)
 
     def is_stored(self, capability: bytes) -> bool:
-        """Whether the ware's calls wait in a stored queue; see `stored_calls`."""
+        """Whether the product's calls wait in a stored queue; see `stored_calls`."""
         return self.find_stored(capability) is not None
 
-    def find_stored(self, capability: bytes) -> StoredWare | None:
+    def find_stored(self, capability: bytes) -> StoredProduct | None:
         return next((stored for stored in self._stored if stored.id == capability), None)
 
     def describe_capacity(self, capability: bytes, slots: int, calls: int) -> Capacity:
-        """The load of a ware with so many `slots`, and direct `calls` under way."""
+        """The load of a product with so many `slots`, and direct `calls` under way."""
         executor = self._node.executor
         waiting = 0
         if self.is_stored(capability):
             calls = executor.count_busy()
             waiting = executor.admission.queue.count_waiting()
-        elif self.is_timed(capability):  # tasks and other wares use the same workers
+        elif self.is_timed(capability):  # tasks and other products use the same workers
             calls = max(calls, executor.count_busy())
         memory_left = executor.admission.get_unclaimed_resources()[0]
         unclaimed = max(0, memory_left)
         memory_bytes = min(executor.admission.resources.memory_bytes, unclaimed)
         return Capacity(max(0, slots - calls), max(0, calls - slots) + waiting, memory_bytes)
 
-    def _refresh_wares(self) -> None:
-        """Rebuild the wares from the offers, unless the cached ones are still fresh."""
+    def _refresh_products(self) -> None:
+        """Rebuild the products from the offers, unless the cached ones are still fresh."""
         changes, expires_at = self._cache_stamp
         if changes == self._offers.changes and trio.current_time() < expires_at:
             return
@@ -356,9 +357,9 @@ class Wares:
         for offered in (
             offer for offer in self._offers.list_offered() if offer.id not in unavailable
         ):
-            for service in self._node.services.list_of(TimedWares):
-                self._timed |= service.make_wares(offered)
+            for service in self._node.services.list_of(TimedProducts):
+                self._timed |= service.make_products(offered)
             if takes_calls(offered):
-                ware = previous.get(offered.id) or _CapabilityWare(self._node, offered)
-                ware.update(offered)
-                self._capabilities[offered.id] = ware
+                product = previous.get(offered.id) or _CapabilityProduct(self._node, offered)
+                product.update(offered)
+                self._capabilities[offered.id] = product

@@ -11,22 +11,22 @@ import trio
 from crdt.facts.resources import Amounts
 from econode.exec.formats import manifest, messages
 from econode.exec.formats.container_paths import find_mount_obstacle
-from econode.exec.formats.messages import WARE, Order, Outcome
+from econode.exec.formats.messages import PRODUCT, Order, Outcome
 from econode.exec.formats.queue_messages import NAME_CHARS_MAX, NO_BID, RESERVE, Add
 from econode.exec.formats.revisions import REVISION_MIN, TOO_OLD
-from econode.formats.direct_packs import Head, decode_input
+from econode.formats.direct_packs import PackHead, decode_input
 from econode.formats.pack_format import InvalidPack
 from econode.text.json_text import name_command
 from econode.text.quantities import format_count
 from identity.errors import InvalidBytes, InvalidSchema
-from node.agents.capabilities import Offers
-from node.calls.seller import Seller
+from node.agents.capabilities import SoldCapabilities
+from node.calls.products import CallFailed, CallWork, Product, StoredProduct
+from node.calls.seller import CallSeller
 from node.calls.stored_calls import StoredCall
-from node.calls.wares import CallFailed, StoredWare, Ware, Work
 from node.exec.queue.pricing import Pricing
-from node.exec.queue.records import RunRecord, SaleRecord, Wait
+from node.exec.queue.records import FollowerWait, RunRecord, SaleRecord
 from node.exec.queue.sale import Sale
-from node.exec.queue.selling import DRAINING, Sales
+from node.exec.queue.selling import DRAINING, HostedSales
 from node.exec.queue.store import RunStore
 from node.exec.seller.execution import (
     TOO_LARGE,
@@ -34,7 +34,7 @@ from node.exec.seller.execution import (
     count_promised_gpus,
 )
 from node.exec.seller.rights import LOST_MACHINE, ContainerRights
-from node.exec.seller.storage import COMMANDS_MAX, CommandStorage, Space
+from node.exec.seller.storage import COMMANDS_MAX, BuyerStorage, CommandStorage
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
 from protocols.calls.messages import WINDOW_MAX, RunBid
@@ -46,10 +46,12 @@ _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode sha
 _to_thread = trio.to_thread.run_sync
 
 
-class _CommandWare:
+class _CommandProduct:
     name = "commands"
 
-    def __init__(self, functions: Ware, cores: int, run: Callable[[Work], Awaitable[None]]) -> None:
+    def __init__(
+        self, functions: Product, cores: int, run: Callable[[CallWork], Awaitable[None]]
+    ) -> None:
         self.rates = Rates(0, 0, functions.rates.per_output)
         self.jobs = min(functions.jobs, cores)
         self.serves = functions.serves
@@ -58,19 +60,19 @@ class _CommandWare:
     def make_meter(self, data: bytes) -> TimeMeter:
         return TimeMeter(data, read_elapsed_ms)
 
-    async def run(self, work: Work) -> None:
+    async def run(self, work: CallWork) -> None:
         await self._run(work)
 
 
-class CommandSales(StoredWare):
-    id = WARE
+class CommandSales(StoredProduct):
+    id = PRODUCT
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.services[Offers]
+        self._offers = node.services[SoldCapabilities]
         self._rights = node.services[ContainerRights]
         self._runner = node.services[CommandRunner]
-        self._sales = node.services[Sales]
+        self._sales = node.services[HostedSales]
         self._storage = node.services[CommandStorage]
         self._store = node.services[RunStore]
 
@@ -79,8 +81,10 @@ class CommandSales(StoredWare):
         if not self._store.is_unreadable:
             await self._storage.load_spaces()
 
-    def make_ware(self, timed: Ware) -> Ware | str:
-        return self.find_obstacle() or _CommandWare(timed, self._offers.resources.cores, self._sell)
+    def make_product(self, timed: Product) -> Product | str:
+        return self.find_obstacle() or _CommandProduct(
+            timed, self._offers.resources.cores, self._sell
+        )
 
     def find_obstacle(self) -> str:
         """Why this machine takes no commands even while it is shared; empty if it does."""
@@ -107,7 +111,7 @@ class CommandSales(StoredWare):
             return False
         return self._node.services[Pricing].accepts(buyer, rate, posted.per_output)
 
-    async def _sell(self, work: Work) -> None:
+    async def _sell(self, work: CallWork) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
         sale = self._sales.find(work.buyer, work.run)
         if sale is None and (run := self._sales.runs[work.buyer].get(work.run)):
@@ -126,8 +130,8 @@ class CommandSales(StoredWare):
                 raise CallFailed("failed", str(error.strerror)) from None
         await self._sales.carry_out(work)
 
-    async def _accept(self, work: Work) -> None:
-        call = self._node.services[Seller].stored_calls.get(work)
+    async def _accept(self, work: CallWork) -> None:
+        call = self._node.services[CallSeller].stored_calls.get(work)
         head, (data,) = decode_input(work.data)
         work.data = b""  # from now on it is on disk
         order: Order = messages.decode(data, Order)
@@ -182,7 +186,7 @@ class CommandSales(StoredWare):
         wanted = cores * (tally.waiting + tally.started + count)
         return min(wanted, self._sales.count_cores(), WINDOW_MAX) > sale.record.width
 
-    async def _make_room(self, buyer: bytes, space: Space, count: int, size: int) -> None:
+    async def _make_room(self, buyer: bytes, space: BuyerStorage, count: int, size: int) -> None:
         """Raise OSError unless so many commands, whose orders have this size, can be kept."""
         if refusal := self._sales.find_refusal(buyer, count):
             raise OSError(0, refusal)
@@ -194,7 +198,7 @@ class CommandSales(StoredWare):
         await self._storage.ensure_free_bytes(space, size)
         await _to_thread(space.store.sync)  # a stored order is useless without its files
 
-    def _make_record(self, call: StoredCall, head: Head, order: Order) -> SaleRecord:
+    def _make_record(self, call: StoredCall, head: PackHead, order: Order) -> SaleRecord:
         width = max(1, head.cores)
         borrows = order.borrows and not order.is_array
         cores = 1 if borrows else min(order.cores or width, width)
@@ -221,7 +225,7 @@ class CommandSales(StoredWare):
             is_bulk=order.is_one_of_many,
             may_pause=order.is_array,
             awaits_recovery=order.awaits_recovery,
-            wait=Wait() if order.follows else None,
+            wait=FollowerWait() if order.follows else None,
         )
 
     def _count_gpus(self, buyer: bytes, order: Order) -> int:
