@@ -117,7 +117,6 @@ TRIED_ELSEWHERE = {
     "node/tasks/forecasts/outvoted.py:_is_paid_by": "a strike: tasks/forecasts/",
     "node/extras/cells/service.py:_find_revision": "an operation of this node's own",
     "node/api/committee_service.py:_describe_entry": "it only calls `describe_fact`",
-    "node/membership/commands/member.py:describe_seat": "an operation of this node's own",
     "node/services/orders.py:order_fact": "an operation of this node's own",
     "node/services/orders.py:tell_fact": "an operation of this node's own",
     "node/api/node_service.py:_describe": "an operation of this node's own",
