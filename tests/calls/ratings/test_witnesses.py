@@ -22,7 +22,7 @@ from econode.exec.place.award import AssessedBid, CommandDemand, compute_score
 from econode.exec.sweeps.detached import _Detacher
 from identity.schema import U63_MAX
 from node.exec.buyer.supervisor import SweepSupervisor
-from node.exec.buyer.sweeps import _supplier_again
+from node.exec.buyer.sweeps import _deal_again
 from protocols.exec.placing import DISTRUSTED, FULL_TRUST, SlotView, SweepPlacement, compute_trust
 from protocols.exec.sweeps import HOME, Array, SweepRecord
 from tests.exec.test_sweeps import Two
@@ -110,7 +110,7 @@ def test_a_simulated_false_report_costs_only_close_auctions():
 )
 def test_a_detached_sweep_is_dealt_by_reports(witnesses, counts):
     trusts = [compute_trust(count * PPM) for count in witnesses]
-    shares = _supplier_again([list(range(45)), list(range(45, 90))], trusts, pinned={0, 89})
+    shares = _deal_again([list(range(45)), list(range(45, 90))], trusts, pinned={0, 89})
     assert list(map(len, shares)) == counts
     assert sorted(shares[0] + shares[1]) == list(range(90))
     assert 0 in shares[0]
