@@ -71,14 +71,17 @@ _MOVED = {
     "files": "client.files",
     "lease": "client.lease",
     "offering": "agents.offering",
+    "pool.executor": "functions.executor",
     "pool.pending": "functions.pending",
     "pool.pickling": "functions.pickling",
+    "pool.process_pool": "functions.process_pool",
     "runs": "agents.runs",
     "script": "formats.script",
+    "selling.runs": "agents.runs",
     "subject": "formats.subject",
 }
-"""The modules that the manual once gave under another name. That name may stand in a user's
-program or pickle, or in the source of a stored actor, which every host runs unchanged."""
+"""The former names of modules with public classes and functions. Such a name may stand in a user's
+program, a buyer's pickle, or the source of a stored actor, which every host runs unchanged."""
 
 __all__ = [
     "Actor",

@@ -26,10 +26,10 @@ jobs:
       matrix:
         part:
           - tests/system
-          - tests/features
+          - tests/exec tests/functions
           - tests/sim
           - tests/bench
-          - --ignore=tests/system --ignore=tests/features --ignore=tests/sim --ignore=tests/bench
+          - --ignore=tests/system --ignore=tests/exec --ignore=tests/functions --ignore=tests/sim --ignore=tests/bench
     steps:
       - uses: actions/checkout@v5
         with:

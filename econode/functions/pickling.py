@@ -38,6 +38,15 @@ except ImportError as missing:
 
 LARGE_BYTES = 64 << 10
 """Arrays, tables and pickles of at least this size are sent as separate files."""
+_MODULES_AT_SELLERS = {
+    "econode.agents.offering": "econode.offering",
+    "econode.agents.runs": "econode.selling.runs",
+    "econode.functions.executor": "econode.pool.executor",
+    "econode.functions.pending": "econode.pool.pending",
+    "econode.functions.pickling": "econode.pool.pickling",
+    "econode.functions.process_pool": "econode.pool.process_pool",
+}
+"""A seller loads a pickle with its own Econode. Every release has these modules by these names."""
 _LARGE_ARGUMENTS_MAX = FILES_MAX // 2
 """The most large arguments of one call that each become a file."""
 _OUT_OF_BAND_BYTES_MIN = 1 << 20
@@ -378,6 +387,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         is_named = globals_module != "__main__" and _is_found_by_name(value)
         if is_named:
             self._note_name(module, value.__qualname__)
+            if module in _MODULES_AT_SELLERS:
+                return own_modules.read, (_MODULES_AT_SELLERS[module], value.__qualname__)
         notes.has_main |= "__main__" in (globals_module, module)
         if isinstance(value, type):
             if module != "builtins" and (not is_named or self._packer.is_own(module)):

@@ -42,7 +42,7 @@ class ResponseWriter:
 
 
 class CancellableResponse(Response):
-    """A response that `produce` writes to an `ResponseWriter`. The request's body must have been
+    """A response that `produce` writes to a `ResponseWriter`. The request's body must have been
     read.
 
     If `produce` raises Problem, that becomes the response. If sending has already begun, the

@@ -1,5 +1,7 @@
 """The names and parameters that the manual has promised, recorded in `names/`, still work."""
 
+import pickle
+import pkgutil
 import re
 import subprocess
 import sys
@@ -9,6 +11,7 @@ from types import ModuleType
 
 import pytest
 
+from econode.functions.pickling import ValuePacker
 from node.extras.actors.programs import ClassProgram
 from protocols.extras.actors.records import ActorProgram
 from tests.legacy import compare, record
@@ -112,6 +115,25 @@ def test_a_class_is_found_in_the_package_that_the_reference_gave():
     assert (AsyncResult, Shared) == (pending.AsyncResult, pickling.Shared)
 
 
+@pytest.mark.parametrize(
+    ("path", "at_sellers"),
+    [
+        ("econode:progress", "econode.selling.runs"),
+        ("econode:Executor", "econode.pool.executor"),
+        ("econode:Pool", "econode.pool.process_pool"),
+        ("econode.offering:Capability", "econode.offering"),
+        ("econode.pool.pending:AsyncResult", "econode.pool.pending"),
+        ("econode.pool.pickling:Shared", "econode.pool.pickling"),
+    ],
+)
+def test_a_public_name_travels_as_a_seller_of_0_7_0_knows_it(path, at_sellers):
+    value = pkgutil.resolve_name(path)
+    data = ValuePacker(None).dump(value)
+    assert at_sellers.encode() in data
+    assert value.__module__.encode() not in data
+    assert pickle.loads(data) is value
+
+
 def test_a_stored_actor_imports_a_module_by_its_stored_name():
     source = (
         "import econode\nfrom econode.counter import Count\n"
@@ -124,7 +146,7 @@ def test_a_stored_actor_imports_a_module_by_its_stored_name():
 
 
 @pytest.mark.parametrize(
-    "name", ["econode.blobs", "node.driver", "econode.client.files.lease", "econode.pool.executor"]
+    "name", ["econode.blobs", "node.driver", "econode.client.files.lease", "econode.pool.setup"]
 )
 def test_no_other_former_module_is_found(name):
     with pytest.raises(ModuleNotFoundError):

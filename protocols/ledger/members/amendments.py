@@ -114,9 +114,8 @@ def enact(books: Books) -> bool:
         books.amending = [pending for pending in books.amending if pending.id != id_]
         try:
             _check_amendment(books, amendment)
-        except (
-            OperationRefused
-        ):  # an earlier amendment in this batch did the same, or used up a limit
+        except OperationRefused:
+            # An earlier amendment in this batch did the same, or used up a limit.
             continue
         _set_values(books, amendment.values)
         for terms in amendment.allowances:
