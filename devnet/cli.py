@@ -146,9 +146,10 @@ def devnet(
 ) -> None:
     """Run a local network with a real job.
 
-    First, one node runs a small project at another, by `econode exec`. Then the nodes compute
-    statistics of files: agents bid for the tasks, others verify the results, and every task is
-    settled. The exit code is 0 only if all results were right and paid for, every invariant held on
+    First, a cheap liar and an honest agent compete for a buyer's work, and one node runs a small
+    project at another, by `econode exec`. Then the nodes compute statistics of files: agents bid
+    for the tasks, others verify the results, and every task is settled. The exit code is 0 only if
+    the liar lost the work, all accepted results were right and paid for, every invariant held on
     every node's ledger, and exactly the guilty nodes were slashed.
 
     On a terminal the network stays up after the job until Ctrl-C, for commands of your own.
@@ -310,11 +311,11 @@ def _run(folder: Path, plan: DevnetManifest, wish: _Wish) -> DevnetSummary:
 
     from devnet.chaos import orders
     from devnet.chaos.conductor import open_wires
-    from devnet.command_report import render_report
+    from devnet.first_market import FirstMarket, can_show_market
     from devnet.manifest import get_home
     from devnet.orchestrator import Devnet
     from devnet.selling import prepare_selling
-    from devnet.summary import render_ending, summarise
+    from devnet.summary import render_ending, render_first_steps, summarise
 
     reporter = _make_reporter(wish.interactive and not wish.live)
     obstacle = None if wish.chaos else prepare_selling(folder, plan)
@@ -328,6 +329,7 @@ def _run(folder: Path, plan: DevnetManifest, wish: _Wish) -> DevnetSummary:
         if not wish.json:
             home = get_home(folder, plan.nodes[0])
             reporter.tell(f"the dashboard, live: {home.find_dashboard()}")
+        market = FirstMarket(network).run() if can_show_market(network) else None
         command = _run_first_command(network, obstacle)
         try:
             network.run_job(wish.files, wish.restart)
@@ -336,11 +338,11 @@ def _run(folder: Path, plan: DevnetManifest, wish: _Wish) -> DevnetSummary:
             if not wish.holds:
                 seen.faults += network.stop()
             network.examine_ledgers(seen)
-        except BaseException:  # no summary follows, and the command's failure may explain this one
+        except BaseException:  # no summary follows, and an earlier failure may explain this one
             reporter.close()
-            typer.echo("\n".join(render_report(command)), err=True)
+            typer.echo("\n".join(render_first_steps(market, command)), err=True)
             raise
-        seen.command = command
+        seen.market, seen.command = market, command
         reporter.close()
         summary = summarise(seen)
         if summary.ok and not wish.keeps:

@@ -52,8 +52,13 @@ class CommandReport(msgspec.Struct, kw_only=True):
 
 def render_report(report: CommandReport) -> list[str]:
     """The report in 80 columns. Only a long path may exceed them."""
+    return render_rows(_list_rows(report))
+
+
+def render_rows(rows: list[tuple[str, str]]) -> list[str]:
+    """Wrap each text beside its label. A row without a text is left out."""
     lines = []
-    for label, text in _list_rows(report):
+    for label, text in rows:
         lines += textwrap.wrap(
             text,
             _COLUMNS,

@@ -18,6 +18,7 @@ from devnet.byzantine.costs import CheatOutcome
 from devnet.command_report import CommandReport, render_report
 from devnet.history import CommitteeHistory
 from devnet.invariants import InvariantViolation
+from devnet.market_report import MarketReport, render_market
 from devnet.phases import Latency, measure_phases
 from devnet.roles import BYZANTINE, MAYBE_SLASHED, Role
 from identity.keys import compute_peer_id
@@ -92,6 +93,9 @@ class DevnetSummary(msgspec.Struct, frozen=True, kw_only=True):
     cheats: tuple[CheatOutcome, ...] = ()
     command: CommandReport | None = None
     """The command that ran before the tasks. Its failure is also in `invariants`."""
+    market: MarketReport | None = None
+    """The agents that competed first, if the run has four honest nodes and no faults. A failure
+    is also in `invariants`."""
 
 
 @dataclass(slots=True)
@@ -129,6 +133,7 @@ class Observed:
     roles: Mapping[bytes, Role] = field(default_factory=dict)
     """Each node's role by its key, in the order of the nodes' numbers."""
     command: CommandReport | None = None
+    market: MarketReport | None = None
 
     def list_slashable(self) -> set[bytes]:
         """The keys of the nodes that may be slashed without failing the run."""
@@ -149,6 +154,8 @@ def summarise(seen: Observed) -> DevnetSummary:
     slashed = invariants.list_slashed(longest)
     roots_equal = not any(item.invariant[:2] in ("S1", "S5", "L3") for item in violations)
     breaches = [str(item) for item in violations] + seen.faults
+    if seen.market and seen.market.failure:
+        breaches.append(f"the market: {seen.market.failure}")
     if seen.command and seen.command.failure:
         breaches.append(f"the command: {seen.command.failure}")
     dishonest = {key for key, role in seen.roles.items() if role in BYZANTINE}
@@ -191,6 +198,7 @@ def summarise(seen: Observed) -> DevnetSummary:
         folder=seen.folder,
         cheats=tuple(costs.measure(longest, seen.roles, seen.kept_out, scores)),
         command=seen.command,
+        market=seen.market,
     )
 
 
@@ -255,15 +263,15 @@ def _name_all(keys: Iterable[bytes]) -> tuple[str, ...]:
 def render_ending(
     summary: DevnetSummary, results: Mapping[str, bytes], is_brief: bool
 ) -> list[str]:
-    """The last lines of a run. The command comes after the tasks, so that it stays on the screen.
+    """The last lines of a run. The market and the command come last, to stay on the screen.
 
     A failed run is never brief, and ends with its verdict.
     """
-    command = render_report(summary.command) if summary.command else []
+    first_steps = render_first_steps(summary.market, summary.command)
     if not summary.ok:
-        return ["", *command, "", *render_summary(summary, results)]
+        return ["", *first_steps, "", *render_summary(summary, results)]
     if not is_brief:
-        return ["", *render_summary(summary, results), "", *command]
+        return ["", *render_summary(summary, results), "", *first_steps]
     seconds = summary.seconds.job
     return [
         "",
@@ -271,8 +279,14 @@ def render_ending(
         f"ledgers       equal on all {summary.nodes} nodes, and the credits are conserved",
         "all is well; --details shows more",
         "",
-        *command,
+        *first_steps,
     ]
+
+
+def render_first_steps(market: MarketReport | None, command: CommandReport | None) -> list[str]:
+    """The reports on all that ran before the tasks."""
+    lines = [*render_market(market), ""] if market else []
+    return lines + render_report(command) if command else lines
 
 
 def render_summary(summary: DevnetSummary, results: Mapping[str, bytes]) -> list[str]:

@@ -1,5 +1,8 @@
-"""The README's four uses, on two real nodes that `up` and `join` have made. `make test` runs it."""
+"""The README's five uses, on two real nodes that `up` and `join` have made. `make test` runs it."""
 
+import os
+import subprocess
+import sys
 import venv
 from contextlib import closing
 
@@ -13,6 +16,8 @@ from node.home.folder import Home
 from tests.exec.test_on_nodes import User
 from tests.functions.native.seller import needs_landlock
 from tests.sandbox.containers.running import require_containers
+from tests.system.network import ROOT
+from tests.system.pages import list_shown
 from tests.waiting import wait_until
 
 pytestmark = [needs_landlock, pytest.mark.timeout(600)]
@@ -24,6 +29,29 @@ def lab(tmp_path_factory):
         lab.pair()
         yield lab
         assert lab.count_burned() == 0
+
+
+def test_the_readmes_programs_sell_hire_and_judge_an_agent(lab):
+    readme = ROOT / "README.md"
+    seller, buyer = (x for x in list_shown(readme) if x.startswith("# python"))
+
+    def start(name, program):
+        environment = os.environ | {"ECONODE_HOME": str(lab.folder / name)}
+        command = [sys.executable, "-c", program]
+        return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True)
+
+    with start("seller", seller) as selling:
+        try:
+            lab.wait_offer("buyer", "shout", lab.type("seller", "id")["peer_id"])
+            with start("buyer", buyer) as buying:
+                printed = buying.stdout.read()
+        finally:
+            selling.terminate()
+    assert buying.returncode == 0
+    assert f"```text\n{printed}```" in readme.read_text()
+    with lab.connect("buyer") as node:
+        markets = node.ask("GET", "/v1/standings")["markets"]
+    assert [x["sellers"][0]["right"] for x in markets if x["capability"] == "shout"] == [1]
 
 
 def test_a_function_runs_at_the_partner_and_is_checked(lab, tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""The devnet's first command fails unless all that it reports has happened.
+"""The devnet's first market and command fail unless all that they report has happened.
 
 test_readme_lines.py has the good case in CI.
 """
@@ -13,9 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from devnet import first_command, manifest
+from devnet import first_command, first_market, manifest
 from devnet.command_report import render_report
 from devnet.first_command import PROGRAM, FirstCommand
+from devnet.first_market import FirstMarket
+from devnet.market_report import JudgedOrder
 from devnet.orchestrator import Devnet
 from devnet.reporter import PlainReporter
 from devnet.selling import prepare_selling
@@ -86,6 +88,19 @@ def test_the_plot_and_the_rating_are_checked(tmp_path, monkeypatch):
         monkeypatch.undo()
         monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
         assert FirstCommand(network).run().failure == ""
+
+
+def test_the_market_is_checked(tmp_path, monkeypatch):
+    with start(tmp_path / "net") as network:
+        for name in ("add", "add-2"):  # the second run must not profit from the first's records
+            report = FirstMarket(network).run()
+            assert (report.failure, report.capability) == ("", name)
+            assert report.orders[0] == JudgedOrder(seller="node-4", is_accepted=False)
+            assert report.later_seller == "node-3"
+
+        # The control: a cheap agent that is right keeps the work.
+        monkeypatch.setattr(first_market, "guess", first_market.add)
+        assert "node-4 still got the last" in FirstMarket(network).run().failure
 
 
 def test_the_payment_is_checked(tmp_path, monkeypatch):

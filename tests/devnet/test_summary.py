@@ -9,6 +9,7 @@ import pytest
 from crdt import facts
 from devnet import roles
 from devnet.command_report import CommandReport
+from devnet.market_report import JudgedOrder, MarketReport
 from devnet.phases import compute_percentile, measure_phases
 from devnet.summary import (
     DevnetSummary,
@@ -160,6 +161,23 @@ def test_a_run_ends_with_its_command_or_with_its_failure():
     assert "17 credits" in brief[-2]
     assert "a.py" in "".join(whole)
     assert render_ending(bad, {}, is_brief=True)[-2:] == ["violation     a node has hung", "FAILED"]
+
+
+def test_a_market_is_told_by_its_winners_and_can_fail_the_run():
+    lie = JudgedOrder(seller="node-4", is_accepted=False)
+    truth = JudgedOrder(seller="node-3", is_accepted=True)
+    market = MarketReport(
+        buyer="node-1", liar="node-4", honest="node-3", prices={"node-4": 2, "node-3": 6}
+    )
+    market.orders = (lie, lie, truth)
+    lines = render_ending(summarise(observe(market=market)), {}, is_brief=True)
+    assert lines[-3:-1] == [
+        "orders 1-2    node-1 hires node-4: wrong, refused and unpaid",
+        "order 3       node-1 hires node-3: right, accepted and paid",
+    ]
+    market.failure = "node-2 heard nothing"
+    summary = summarise(observe(market=market))
+    assert (summary.ok, summary.invariants) == (False, ("the market: node-2 heard nothing",))
 
 
 def test_phases_add_up_to_what_the_records_say():

@@ -44,16 +44,26 @@ def paste(owner, line, folder, **more):
     return done.stdout.decode()
 
 
+SQUARES = """import time
+import econode
+
+def square(number):
+    time.sleep(1)  # simulated work
+    return number**2
+
+with econode.Executor() as pool:
+    print(sum(pool.map(square, range(40))))
+print(pool.checks)"""
+
+
 @pytest.mark.full
 @pytest.mark.timeout(1_500)
 @needs_public_python
-def test_two_owners_paste_the_lines_and_run_the_readmes_program():
+def test_two_owners_paste_the_lines_and_run_programs():
     namespaces.require()
     from_clone, from_url, client, uninstall = list_blocks(ROOT / "docs" / "install.md")
     readme = (ROOT / "README.md").read_text()
     assert all(line.strip() in readme for line in (from_clone, client))
-    program = next(x for x in list_shown(ROOT / "README.md") if "Executor()" in x)
-    program += "\nprint(pool.checks)"
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
         folder.chmod(0o755)
@@ -93,7 +103,7 @@ def test_two_owners_paste_the_lines_and_run_the_readmes_program():
         bob.run_until(f"{join} --share", "tasks arrive")
         assert "restart it" in paste(ann, from_clone, folder / "clone")
         for owner in (ann, bob):
-            assert re.match(r"20540\n\{'own': \d+, 'spot_by_buyer'", owner.type(program))
+            assert re.match(r"20540\n\{'own': \d+, 'spot_by_buyer'", owner.type(SQUARES))
             assert "libp2p" not in paste(owner, "uv pip freeze", owner.home)
         (ann.home / "study").mkdir()
         os.chown(ann.home / "study", ann.user, ann.user)

@@ -8,14 +8,12 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
 
-from devnet.scripted_model import serving
 from tests.system import namespaces
 from tests.system.network import ROOT, wait_until
 from tests.system.pages import BLOCK, list_shown
@@ -92,7 +90,8 @@ def run_the_example(shell, lines):
 
 @pytest.mark.timeout(1_200)
 def test_one_person_runs_the_devnet_and_then_a_folder_of_their_own(folder, stack):
-    devnet, _, _, _, _, *example = list_shown(README)[:8]
+    devnet, *_ = shown = list_shown(README)
+    example = shown[-3:]
     ann = Person(folder, 61_010, stack)
     first = ann.open_terminal()
     first.send(f"{devnet}\n")
@@ -115,7 +114,7 @@ def test_one_person_runs_the_devnet_and_then_a_folder_of_their_own(folder, stack
 def test_two_people_paste_all_further_lines(folder, stack):
     namespaces.require()
     _, test, install, up, join, *further = list_shown(README)
-    *example, activate, pip, squares, serve, token, chat = further
+    activate, pip, seller, buyer, *example = further
     ann, bob = (Person(folder, user, stack) for user in (61_011, 61_012))
     anns_online = ann.open_terminal(PYTEST_ADDOPTS="tests/test_installer.py")
     assert " passed" in anns_online.paste(test)
@@ -127,20 +126,15 @@ def test_two_people_paste_all_further_lines(folder, stack):
     anns_online.paste(f"cd {ann.clone}")
     for line in (*example[:-1], activate, pip):
         anns_online.paste(line)
+    bobs_online = bob.open_terminal()
+    for line in (activate, pip):
+        bobs_online.paste(line)
 
-    # The machines reach no index, so a folder has what the Executor asks for.
-    versions = re.findall(
-        r"(?m)^(?:cloudpickle|threadpoolctl)==.*", anns_online.paste("pip freeze")
-    )
-    download = [sys.executable, "-m", "pip", "download", "-q", "-d", folder / "index", *versions]
-    subprocess.run(download, check=True)
-    (folder / "uv.toml").write_text(f'no-index = true\nfind-links = ["{folder}/index"]\n')
     machines = namespaces.Machines(2, hidden=set())
     stack.callback(machines.end)
 
     def open_offline(person, machine):
-        person.environment.pop("UV_DEFAULT_INDEX", None)
-        shell = person.open_terminal(machine, UV_CONFIG_FILE=str(folder / "uv.toml"))
+        shell = person.open_terminal(machine)
         shell.paste(example[0])
         return shell
 
@@ -155,19 +149,11 @@ def test_two_people_paste_all_further_lines(folder, stack):
         bobs_node.expect(question)
         bobs_node.send(answer)
     bobs_node.expect("next, in another terminal")
-    check_shown(1, run_the_example(anns, example))
+    check_shown(2, run_the_example(anns, example))
 
-    def run_program(source):
-        (ann.home / "shown.py").write_text(source)
-        return anns.paste("python ~/shown.py")
-
-    anns.paste(activate.rpartition("&& ")[2])
-    assert re.search(r"20540\s+{'own': ", run_program(f"{squares}\nprint(pool.checks)"))
-    with namespaces.inside(machines.names[1]):
-        model = stack.enter_context(serving(port=8080))
-    bobs.send(f"{serve}\n")
-    bobs.expect("Ctrl-C")
-    for line in re.findall(r"(?m)^.*OPENAI_.*", anns.paste(token)):
-        anns.paste(line)
-    run_program(chat)
-    assert model.last["messages"][0]["content"] == "What is the capital of France?"
+    for person, shell, source in ((bob, bobs, seller), (ann, anns, buyer)):
+        (person.home / "shown.py").write_text(source)
+        shell.paste(activate.rpartition("&& ")[2])
+    bobs.send("python ~/shown.py\n")
+    wait_until(lambda: "shout" in anns.paste("econode peers"), "the offer")
+    check_shown(1, anns.paste("python ~/shown.py"))
