@@ -60,6 +60,17 @@ def test_a_function(pair, buyer):
 
 
 @both_ways
+@needs_landlock
+def test_a_function_that_names_econodes_own_objects(pair, buyer):
+    program = (
+        "from econode import Executor, progress\n"
+        "with Executor(local=0) as pool:\n"
+        "    print(pool.submit(lambda: (progress.__name__, Executor.__name__)).result())"
+    )
+    assert pair.run_python(buyer, "-c", program).startswith("('progress', 'Executor')\n")
+
+
+@both_ways
 def test_a_models_answer(pair, buyer):
     with ExitStack() as stack:
         server = stack.enter_context(servers.serving(servers.Plain, name := f"for-{buyer}"))
