@@ -11,7 +11,7 @@ from contextlib import ExitStack
 
 import econode
 from devnet.manifest import NodePlan, get_home
-from devnet.market_report import JudgedOrder, MarketReport
+from devnet.market_report import FirstMarketReport, JudgedOrder
 from devnet.orchestrator import Devnet
 from node.client.client import connect
 from node.monitoring.partners.routes import STANDINGS
@@ -47,14 +47,14 @@ class FirstMarket:
     def __init__(self, network: Devnet) -> None:
         self._network = network
         self._buyer, self._listener, self._honest, self._liar = network.plan.nodes[:4]
-        self._report = MarketReport(
+        self._report = FirstMarketReport(
             buyer=self._buyer.name,
             liar=self._liar.name,
             honest=self._honest.name,
             prices={self._liar.name: LIARS_PRICE, self._honest.name: HONEST_PRICE},
         )
 
-    def run(self) -> MarketReport:
+    def run(self) -> FirstMarketReport:
         """Run all steps. The first that fails ends the run, and is named in the report."""
         began_s = time.monotonic()
         try:

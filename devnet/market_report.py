@@ -15,7 +15,7 @@ class JudgedOrder(msgspec.Struct, frozen=True, kw_only=True):
     is_accepted: bool
 
 
-class MarketReport(msgspec.Struct, kw_only=True):
+class FirstMarketReport(msgspec.Struct, kw_only=True):
     """The field `market` of a devnet's summary. Nodes are named as `node-3`.
 
     Each step fills in its fields, so those after a `failure` keep their defaults.
@@ -36,7 +36,7 @@ class MarketReport(msgspec.Struct, kw_only=True):
     seconds: float = 0.0
 
 
-def render_market(report: MarketReport) -> list[str]:
+def render_market(report: FirstMarketReport) -> list[str]:
     """The report in 80 columns."""
     liar, honest = (f"{x} for {report.prices[x]}" for x in (report.liar, report.honest))
     rows = [("market", f"agents sell `{report.capability}`: {liar} credits, {honest}")]

@@ -18,7 +18,7 @@ from devnet.byzantine.costs import CheatOutcome
 from devnet.command_report import CommandReport, render_report
 from devnet.history import CommitteeHistory
 from devnet.invariants import InvariantViolation
-from devnet.market_report import MarketReport, render_market
+from devnet.market_report import FirstMarketReport, render_market
 from devnet.phases import Latency, measure_phases
 from devnet.roles import BYZANTINE, MAYBE_SLASHED, Role
 from identity.keys import compute_peer_id
@@ -93,7 +93,7 @@ class DevnetSummary(msgspec.Struct, frozen=True, kw_only=True):
     cheats: tuple[CheatOutcome, ...] = ()
     command: CommandReport | None = None
     """The command that ran before the tasks. Its failure is also in `invariants`."""
-    market: MarketReport | None = None
+    market: FirstMarketReport | None = None
     """The agents that competed first, if the run has four honest nodes and no faults. A failure
     is also in `invariants`."""
 
@@ -133,7 +133,7 @@ class Observed:
     roles: Mapping[bytes, Role] = field(default_factory=dict)
     """Each node's role by its key, in the order of the nodes' numbers."""
     command: CommandReport | None = None
-    market: MarketReport | None = None
+    market: FirstMarketReport | None = None
 
     def list_slashable(self) -> set[bytes]:
         """The keys of the nodes that may be slashed without failing the run."""
@@ -283,7 +283,9 @@ def render_ending(
     ]
 
 
-def render_first_steps(market: MarketReport | None, command: CommandReport | None) -> list[str]:
+def render_first_steps(
+    market: FirstMarketReport | None, command: CommandReport | None
+) -> list[str]:
     """The reports on all that ran before the tasks."""
     lines = [*render_market(market), ""] if market else []
     return lines + render_report(command) if command else lines

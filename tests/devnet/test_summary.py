@@ -9,7 +9,7 @@ import pytest
 from crdt import facts
 from devnet import roles
 from devnet.command_report import CommandReport
-from devnet.market_report import JudgedOrder, MarketReport
+from devnet.market_report import FirstMarketReport, JudgedOrder
 from devnet.phases import compute_percentile, measure_phases
 from devnet.summary import (
     DevnetSummary,
@@ -166,7 +166,7 @@ def test_a_run_ends_with_its_command_or_with_its_failure():
 def test_a_market_is_told_by_its_winners_and_can_fail_the_run():
     lie = JudgedOrder(seller="node-4", is_accepted=False)
     truth = JudgedOrder(seller="node-3", is_accepted=True)
-    market = MarketReport(
+    market = FirstMarketReport(
         buyer="node-1", liar="node-4", honest="node-3", prices={"node-4": 2, "node-3": 6}
     )
     market.orders = (lie, lie, truth)
