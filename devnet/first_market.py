@@ -4,7 +4,6 @@ Node 1 hires, and judges each answer. Node 2 orders only after it has heard of t
 agents are functions of this process, sold by the next two nodes as any program's would be.
 """
 
-import itertools
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -13,6 +12,7 @@ import econode
 from devnet.manifest import NodePlan, get_home
 from devnet.market_report import FirstMarketReport, JudgedOrder
 from devnet.orchestrator import Devnet
+from node.agents.ranking import store
 from node.client.client import connect
 from node.monitoring.partners.routes import STANDINGS
 from node.monitoring.partners.schemas import MarketSeller
@@ -71,9 +71,11 @@ class FirstMarket:
 
     def _choose_name(self) -> str:
         """A devnet that goes on in its old folder already knows the liar under earlier names."""
-        known = self._read_markets(self._buyer)
-        names = itertools.chain(["add"], (f"add-{number}" for number in itertools.count(2)))
-        return next(name for name in names if name not in known)
+        home = get_home(self._network.folder, self._buyer)
+        if not (home.path / store.FILE).exists():
+            return "add"
+        with connect(home) as node:
+            return f"add-{node.status().position}"
 
     def _sell(self, offers: ExitStack, seller: NodePlan, agent: Callable[..., int]) -> None:
         price = self._report.prices[seller.name]
@@ -119,13 +121,10 @@ class FirstMarket:
                 return JudgedOrder(seller=names[refusal.seller], is_accepted=False)
         return JudgedOrder(seller=names[result.executor], is_accepted=True)
 
-    def _read_markets(self, observer: NodePlan) -> dict[str, tuple[MarketSeller, ...]]:
-        with connect(get_home(self._network.folder, observer)) as node:
-            return {market.capability: market.sellers for market in node.call(STANDINGS).markets}
-
     def _read_sellers(self, observer: NodePlan) -> dict[str, MarketSeller]:
-        sellers = self._read_markets(observer).get(self._report.capability, ())
-        return {seller.peer_id: seller for seller in sellers}
+        with connect(get_home(self._network.folder, observer)) as node:
+            markets = {market.capability: market.sellers for market in node.call(STANDINGS).markets}
+        return {seller.peer_id: seller for seller in markets.get(self._report.capability, ())}
 
     def _wait(self, step: str, is_done: Callable[[], bool], otherwise: str) -> None:
         self._network.wait_until(step, is_done, WAIT_S_MAX, otherwise)

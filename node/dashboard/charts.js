@@ -1,4 +1,4 @@
-// Line charts, as SVG that also says in words what it shows.
+// Charts, as SVG that also says in words what it shows.
 
 import { h, s, shortPeer } from "./dom.js";
 
@@ -44,6 +44,29 @@ export function lineChart(title, series, format, { name = (text) => text, now_ms
     chart.append(s("path", { d: path.join(""), fill: "none", "stroke-width": 2, ...stroke(label) }));
   });
   return h("figure", {}, chart, legend(shown, name));
+}
+
+/** `bars`: [[time_ms, Map of name -> count], …]. Each bar is split by the shares of its counts. */
+export function shareChart(title, bars, { name, formatTime }) {
+  const labels = [...new Set(bars.flatMap(([, counts]) => [...counts.keys()]))];
+  const tell = (counts) => [...counts].map(([label, count]) => `${name(label)} ${count}`).join(", ");
+  const chart = s("svg", { class: "shares", viewBox: `0 0 ${bars.length} 1`, preserveAspectRatio: "none", role: "img",
+    "aria-label": `${title}, at first: ${tell(bars[0][1])}; lately: ${tell(bars.at(-1)[1])}` });
+  bars.forEach(([time_ms, counts], x) => {
+    const total = [...counts.values()].reduce((a, b) => a + b);
+    let y = 0;
+    for (const label of labels.filter((each) => counts.has(each))) {
+      const height = counts.get(label) / total;
+      chart.append(s("rect", { x, y, width: 1, height, fill: stroke(label).stroke },
+        s("title", {}, `from ${formatTime(time_ms)}: ${tell(counts)}`)));
+      y += height;
+    }
+  });
+  return h("figure", {}, chart,
+    h("div", { class: "axis" }, [bars[0], bars.at(-1)].map(([time_ms]) => h("span", {}, formatTime(time_ms)))),
+    h("ul", { class: "legend" }, labels.map((label) => h("li", {},
+      s("svg", { viewBox: "0 0 20 10", "aria-hidden": "true" }, s("rect", { width: 20, height: 10, fill: stroke(label).stroke })),
+      name(label)))));
 }
 
 function clockTime(ms) {

@@ -6,6 +6,8 @@ import { lineChart } from "./charts.js";
 import { account, auction, credits, entry, figures, foreign, h, link, panel, price, score, state, table, task, time, wide,
   words } from "./dom.js";
 import { factTable, timeline } from "./facts.js";
+import { readStandings } from "./reputation.js";
+import { sellerList } from "./sellers.js";
 
 const AWARDS_SHOWN = 10;
 const HISTORY = 200;
@@ -13,9 +15,10 @@ const whole = (value) => credits(Math.round(value));
 
 export async function market(store) {
   const open = store.tasks.filter((item) => ["opened", "bidding"].includes(item.state));
-  const { awards } = await get("/v1/awards", { limit: AWARDS_SHOWN });
+  const [{ awards }, { markets }] = await Promise.all([get("/v1/awards", { limit: AWARDS_SHOWN }), readStandings()]);
   const now = { name: (id) => store.nameCapability(id), now_ms: store.status.agreed_time_ms };
   return [h("h1", {}, "Market"), h("div", { class: "grid" },
+    wide("Agents", sellerList(markets)),
     wide("Commands, functions and models", directTable(store.directPrices)),
     wide("Recent auctions", auctionList(store, awards, AWARDS_SHOWN)),
     store.prices.size ? panel("Prices paid for tasks", lineChart("Price of awarded tasks by capability", store.prices, whole, now)) : null,

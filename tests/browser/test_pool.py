@@ -118,6 +118,22 @@ def test_a_command_is_seen_in_the_market_and_in_its_sellers_record(lab, open_pag
     assert page.locator(".flow").count() == 0
 
 
+def test_an_agent_is_seen_with_its_price_record_and_share_of_the_work(lab, buyer, open_page):
+    agent = econode.capability(lambda data: data, name="echo", price=6)
+    with agent.offered(lab.folder / "seller"):
+        lab.wait_offer("buyer", "echo", lab.type("seller", "id")["peer_id"])
+        for is_right in (True, True, False):
+            buyer.rate(buyer.call("echo", "a"), is_right)
+        page = open_page(PHONE)
+        show(page, "Market")
+        market = page.locator(".sellers > li", has_text="echo")
+        cells = market.locator("tbody td").all_inner_texts()
+    assert cells[1:] == ["6", "100\u00a0%", "2 right, 1 wrong for you"]
+    assert market.locator(".shares rect").count() == 3
+    assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+    market.get_by_text("has left").wait_for()
+
+
 @pytest.mark.full
 def test_an_invitation_is_paid_once_although_its_response_is_lost(buyer, open_page):
     def garble(route):

@@ -91,13 +91,13 @@ def test_the_plot_and_the_rating_are_checked(tmp_path, monkeypatch):
 
 
 def test_the_market_is_checked(tmp_path, monkeypatch):
-    with start(tmp_path / "net") as network:
-        for name in ("add", "add-2"):  # the second run must not profit from the first's records
+    for _ in range(2):  # the second start must not profit from the records of the first
+        with start(tmp_path / "net") as network:
             report = FirstMarket(network).run()
-            assert (report.failure, report.capability) == ("", name)
-            assert report.orders[0] == JudgedOrder(seller="node-4", is_accepted=False)
-            assert report.later_seller == "node-3"
+        assert (report.failure, report.later_seller) == ("", "node-3")
+        assert report.orders[0] == JudgedOrder(seller="node-4", is_accepted=False)
 
+    with start(tmp_path / "net") as network:
         # The control: a cheap agent that is right keeps the work.
         monkeypatch.setattr(first_market, "guess", first_market.add)
         assert "node-4 still got the last" in FirstMarket(network).run().failure

@@ -20,6 +20,7 @@ from node.problem import Problem
 from node.services.avoided import ForgivenessListener
 from protocols.agents.ranking.choice import OrderDemand, SellerRanking
 from protocols.agents.ranking.records import AnswerCounts, ResultRating, TrackRecord
+from protocols.agents.ranking.shares import WorkShares
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO
 
@@ -66,6 +67,8 @@ class RatingBook(ForgivenessListener):
         self._hearsay = node.services[HearsayReader]
         self._listeners = node.services.list_of(CallRatingListener)
         self._records: dict[str, Records] = {}
+        self.shares: dict[str, WorkShares] = {}
+        """By capability, for the deliveries since the node started."""
         self.open_tasks: dict[str, RatedPurchase] = {}
         """The purchases with an `order`, by their tasks' ids."""
         self.rated = trio.Event()
@@ -171,6 +174,9 @@ class RatingBook(ForgivenessListener):
         record = self._edit_record(capability, seller)
         record.delivered += items
         record.unrated += unplanned
+        if capability not in self.shares:
+            self.shares[capability] = WorkShares()
+        self.shares[capability].note(seller, items, read_clock_ms())
 
     def rate(self, id_: str, purchase: RatedPurchase, counts: AnswerCounts) -> None:
         """Rate a purchase in the name of the running request. That replaces its earlier rating,
@@ -214,6 +220,7 @@ class RatingBook(ForgivenessListener):
         if len(self._records) > CAPABILITIES_MAX:
             oldest = next(iter(self._records))
             del self._records[oldest]
+            self.shares.pop(oldest, None)
             self._unsaved_records[oldest] = None
         while len(records) > SELLERS_MAX:
             del records[min(records, key=lambda key: records[key].rated_ms)]

@@ -13,7 +13,7 @@ from node.agents.ranking.words import describe_counts
 from node.calls.listings.service import Listings
 from node.calls.service import CallService
 from node.home.built_in import BUILT_IN
-from node.monitoring.partners.schemas import CapabilityMarket, MarketSeller
+from node.monitoring.partners.schemas import CapabilityMarket, MarketPeriod, MarketSeller
 from node.place import NodeContext
 from node.tasks.shortlists import FUNCTION_CAPABILITIES
 from protocols.agents.ranking.records import AnswerCounts, TrackRecord, add_counts
@@ -22,9 +22,12 @@ from protocols.calls.rates import MICRO
 MARKETS_MAX, SELLERS_MAX = 64, 32
 
 
-def list_markets(node: NodeContext, names: Mapping[str, str]) -> tuple[CapabilityMarket, ...]:
-    """The markets of the capabilities that others offer, first those in which this node has
-    bought most. Those that come with every node are listed only once it has bought there."""
+def list_markets(
+    node: NodeContext, names: Mapping[str, str], with_history: bool
+) -> tuple[CapabilityMarket, ...]:
+    """The markets of the capabilities that others offer or that this node has bought since its
+    start, first those in which it has bought most. Those that come with every node are listed only
+    once it has bought there."""
     records = node.services[RatingBook].records
     offers = defaultdict[str, dict[bytes, OfferedCapability]](dict)
     for seller, offered in node.services[Listings].list_offers().items():
@@ -33,19 +36,37 @@ def list_markets(node: NodeContext, names: Mapping[str, str]) -> tuple[Capabilit
             if records.get(offer.name) or not is_standard:
                 offers[offer.name][seller] = offer
 
+    for name in node.services[RatingBook].shares:  # it stays in view after its sellers have left
+        offers.setdefault(name, {})
+
     def count_delivered(capability: str) -> int:
         return sum(record.delivered for record in records.get(capability, {}).values())
 
     listed = sorted(offers, key=lambda name: (-count_delivered(name), name))[:MARKETS_MAX]
-    return tuple(_describe_market(node, name, offers[name], names) for name in listed)
+    return tuple(
+        CapabilityMarket(
+            name,
+            _list_sellers(node, name, offers[name], names),
+            _list_periods(node, name) if with_history else (),
+        )
+        for name in listed
+    )
 
 
-def _describe_market(
+def _list_periods(node: NodeContext, capability: str) -> tuple[MarketPeriod, ...]:
+    shares = node.services[RatingBook].shares.get(capability)
+    return tuple(
+        MarketPeriod(began_ms, {compute_peer_id(key): count for key, count in results.items()})
+        for began_ms, results in (shares.periods if shares else ())
+    )
+
+
+def _list_sellers(
     node: NodeContext,
     capability: str,
     offers: Mapping[bytes, OfferedCapability],
     names: Mapping[str, str],
-) -> CapabilityMarket:
+) -> tuple[MarketSeller, ...]:
     records = node.services[RatingBook].records.get(capability, {})
     reports = node.services[HearsayReader].read(capability).reports
     total = sum(record.delivered for record in records.values())
@@ -69,7 +90,7 @@ def _describe_market(
 
     sellers = map(describe, {*offers, *records})
     ranked = sorted(sellers, key=lambda each: (-each.delivered, not each.is_offering, each.peer_id))
-    return CapabilityMarket(capability, tuple(ranked[:SELLERS_MAX]))
+    return tuple(ranked[:SELLERS_MAX])
 
 
 def _describe_record(record: TrackRecord, heard: list[AnswerCounts]) -> str:

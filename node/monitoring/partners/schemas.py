@@ -145,11 +145,22 @@ class MarketSeller(Answer, frozen=True):
     share_ppm: int
 
 
+class MarketPeriod(Answer, frozen=True):
+    """The results that this node got from `began_ms` until the next period, by seller's PeerId."""
+
+    began_ms: int
+    delivered: dict[str, int]
+
+
 class CapabilityMarket(Answer, frozen=True):
-    """The sellers of one capability's name, the busiest first."""
+    """The sellers of one capability's name, the busiest first.
+
+    With `history`, `periods` has this node's purchases since its start, in parts of equal number.
+    """
 
     capability: str
     sellers: tuple[MarketSeller, ...]
+    periods: tuple[MarketPeriod, ...] = ()
 
 
 class Standings(Answer, frozen=True):

@@ -115,7 +115,7 @@ class StandingView:
         accounts.update(task_scores, filter(node.main.is_account, opinions))
         listed = sorted(accounts if only is None else [only], key=rank)
         standings = tuple(map(describe_one, listed[:STANDINGS_MAX]))
-        markets = list_markets(node, names) if only is None else ()
+        markets = list_markets(node, names, with_history) if only is None else ()
         return Standings(standings, len(listed), list_logs(node), len(authors), markets)
 
     def _collect_opinions(self) -> dict[bytes, list[Opinion]]:
