@@ -5,6 +5,7 @@ import os
 import random
 import sqlite3
 from contextlib import closing
+from functools import partial
 from math import inf
 from unittest.mock import Mock
 
@@ -170,6 +171,34 @@ def test_a_large_file_that_changes_after_its_scan_is_noticed(
     with pytest.raises(FileChanged):
         transfer.upload(Host(store), shipment.entries.values(), shipment.open_unhashed_chunks, None)
     assert (b"changed" in read_disk(tmp_path / "store-packs")) == bool(offset and not leaves_trace)
+
+
+@pytest.mark.parametrize("change", ["rewritten once", "always rewritten", "always growing"])
+def test_a_file_that_changes_during_its_scan_is_never_a_mix_of_versions(tmp_path, change):
+    """Nothing is uploaded here, as for a seller that has the chunks of an earlier run."""
+    source, path = random.Random(1), tmp_path / "data"
+    path.write_bytes(first := source.randbytes(4 * project.SECRET_SEARCH_BYTES))
+    hash_file, versions = chunking.hash_file, [first]
+
+    def hash_beside_a_writer(descriptor, _):
+        pairs = list(hash_file(descriptor, len(versions[-1])))
+        if change == "always growing":
+            versions.append(versions[-1] + b"line\n")
+        elif change == "always rewritten" or len(versions) == 1:
+            versions.append(source.randbytes(len(first)))
+            pairs[-1] = make_key(last := versions[-1][-len(pairs[-1][1]) :]), last
+        with path.open("r+b") as file:
+            file.write(versions[-1])
+        return pairs
+
+    with closing(project.Project(str(tmp_path))) as folder, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(chunking, "hash_file", hash_beside_a_writer)
+        read = partial(folder.read_file, b"data", bytes(path), path.stat(), lambda _: None)
+        if change == "always rewritten":
+            with pytest.raises(FileChanged):
+                read()
+        else:
+            assert read()[0].content in [cut_bytes(version)[0] for version in versions]
 
 
 def test_no_chunk_is_read_from_a_file_that_has_taken_the_scanned_ones_place(tmp_path, monkeypatch):

@@ -31,6 +31,7 @@ _IN_USE_NS = 300 * 10**9
 _SETTLED_NS = 50_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 _SECOND_NS = 1_000_000_000
+_READS_MAX = 3
 
 _INDEX_FORMAT = 3
 OnChunk = Callable[[bytes, bytes], bool]
@@ -117,7 +118,10 @@ class Project:
             return ManifestEntry(path, EntryKind.LINK, os.readlink(location))
         if not stat.S_ISREG(status.st_mode):
             raise OSError(0, "it is no regular file")
-        entry, _ = self.read_file(path, location, status, lambda _: None)
+        try:
+            entry, _ = self.read_file(path, location, status, lambda _: None)
+        except FileChanged:
+            raise OSError(0, "it keeps changing") from None
         return entry
 
     def is_indexed(self, path: bytes, status: os.stat_result) -> bool:
@@ -145,17 +149,31 @@ class Project:
         on_read: Callable[[int], None],
         on_chunk: OnChunk | None = None,
     ) -> tuple[ManifestEntry, SecretFinding]:
-        """A regular file's entry, and the secrets that it may hold. Raises OSError.
+        """A regular file's entry, and the secrets that it may hold. Raises OSError or FileChanged.
 
         If the file has to be read and its search finds nothing, `on_chunk` gets its chunks.
         """
+        for _ in range(_READS_MAX):
+            if read := self._read_once(path, location, status, on_read, on_chunk):
+                return read
+            status, on_read, on_chunk = os.lstat(location), lambda _: None, None
+        raise FileChanged(path)
+
+    def _read_once(
+        self,
+        path: bytes,
+        location: bytes,
+        status: os.stat_result,
+        on_read: Callable[[int], None],
+        on_chunk: OnChunk | None,
+    ) -> tuple[ManifestEntry, SecretFinding] | None:
+        """None if the chunks that were read may belong to several versions of the file."""
         indexed = self._find_indexed(path, status)
         if indexed is not None and indexed.recipe is not None:
             entry = _make_entry(path, indexed.recipe, status)
             return entry, self.search_file(path, location, status)
         was_settled = is_settled(path, status, time.time_ns())
-        recipe, offset = bytearray(), 0
-        taken: dict[int, bytes] = {}
+        recipe, is_taken = bytearray(), False
         descriptor = os.open(location, READ_FLAGS)
         try:
             pairs = iter(chunking.hash_file(descriptor, status.st_size))
@@ -170,14 +188,16 @@ class Project:
                 recipe += key
                 on_read(len(chunk))
                 if on_chunk is not None and on_chunk(key, chunk):
-                    taken[offset] = key
-                offset += len(chunk)
-            may_be_torn = bool(taken) and len(recipe) > manifest.KEY_BYTES
-            is_torn = may_be_torn and _has_changed(descriptor, status, taken)
+                    is_taken = True
+            # No upload reads a chunk again that was taken here, or that the seller has already.
+            if len(recipe) > manifest.KEY_BYTES:
+                latest = os.fstat(descriptor)
+                if is_taken and make_stamp(latest) != make_stamp(status):
+                    return None
+                if may_be_in_use(latest) and not _begins_with(descriptor, bytes(recipe)):
+                    return None
         finally:
             os.close(descriptor)
-        if is_torn:  # no upload reads those chunks again, so none would notice the change
-            return self.read_file(path, location, os.lstat(location), lambda _: None)
         if was_settled:
             self._put(path, status, bytes(recipe), finding)
         return _make_entry(path, bytes(recipe), status), finding
@@ -204,14 +224,15 @@ def may_be_in_use(status: os.stat_result) -> bool:
     return time.time_ns() - status.st_ctime_ns < _IN_USE_NS
 
 
-def _has_changed(descriptor: int, status: os.stat_result, keys: Mapping[int, bytes]) -> bool:
-    """`keys` are those of some chunks, by their offsets."""
-    if make_stamp(os.fstat(descriptor)) != make_stamp(status):
-        return True
-    return may_be_in_use(status) and any(
-        manifest.make_key(os.pread(descriptor, manifest.count_bytes(key), offset)) != key
-        for offset, key in keys.items()
-    )
+def _begins_with(descriptor: int, recipe: bytes) -> bool:
+    """Whether a file still has these chunks. It may have grown, as a log does."""
+    offset = 0
+    for key in manifest.split_keys(recipe):
+        chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
+        if manifest.make_key(chunk) != key:
+            return False
+        offset += len(chunk)
+    return True
 
 
 def _take_head(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

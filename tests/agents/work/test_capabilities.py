@@ -24,7 +24,7 @@ from node.home.capability import CapabilitySpec, InvalidCapability
 from tests.waiting import until
 
 HERE = Path(__file__).parent
-PROJECT = HERE.parent.parent
+PROJECT = HERE.parents[2]
 LIMITS = CallLimits(wall_s=30.0, cpu_s=20, memory_bytes=256 << 20, output_bytes_max=1 << 20)
 
 
