@@ -8,10 +8,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from econode.errors import Error
-from econode.exec.environments import uv_stand_in
 from econode.exec.environments.captured import CarriedPackage
 from econode.exec.environments.choosing import ChosenEnvironment
-from econode.exec.environments.conda.conda_records import add_conda
 from econode.exec.environments.description import (
     NEUTRAL_PREFIX,
     Description,
@@ -82,12 +80,12 @@ def describe(
     carried = {}
     description = Description(target.machine, NEUTRAL_PREFIX, is_optional=choice.is_optional)
     try:
-        owned, foreign = (
-            add_conda(description, choice.conda, target, watch, notices)
-            if choice.conda
-            else ((), ())
-        )
-        installed = InstalledPackages(sent_folders, set(owned), watch)
+        owned, foreign = set[str](), list[str]()
+        if choice.conda:
+            from econode.exec.environments.conda.conda_records import add_conda
+
+            owned, foreign = add_conda(description, choice.conda, target, watch, notices)
+        installed = InstalledPackages(sent_folders, owned, watch)
         installed.left_out |= dict.fromkeys(
             foreign, "from a channel that the seller does not allow"
         )
@@ -300,6 +298,8 @@ def _add_uv(description: Description, python: _Python) -> None:
     settings = Path(python.virtual_prefix, "pyvenv.cfg")
     is_made_by_uv = bool(python.virtual_prefix) and b"\nuv = " in settings.read_bytes()
     if is_made_by_uv and "uv" not in description.programs:
+        from econode.exec.environments import uv_stand_in
+
         description.scripts["uv"] = uv_stand_in.SCRIPT
 
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from packaging.markers import Marker
 
-from econode.exec.environments.conda.conda_solving import name_subdir
 from econode.exec.environments.memo import Watch
 from econode.machine.environments import normalize
 from econode.plain_text import decode
@@ -49,6 +48,8 @@ class Platform(NamedTuple):
 
     @property
     def subdir(self) -> str:
+        from econode.exec.environments.conda.conda_solving import name_subdir
+
         if self.system == "linux":
             return name_subdir(self.machine)
         return "osx-64" if self.machine == "x86_64" else "osx-arm64"

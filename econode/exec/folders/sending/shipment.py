@@ -7,7 +7,6 @@ from functools import cached_property
 
 from econode.exec.folders.baseline import Baseline, GitView, make_terms
 from econode.exec.folders.continuing import Continuation, find_continuation
-from econode.exec.folders.git import empty_repository
 from econode.exec.folders.git.git_stand_in import StandIns, make_stand_ins
 from econode.exec.folders.project import LocalChunks, Project
 from econode.exec.folders.scope import Scope
@@ -93,6 +92,8 @@ def _stand_in_for_git(
     project: Project, scope: Scope, scan: Scan, view: GitView, overlaid: Collection[bytes]
 ) -> StandIns:
     if b".dvc/config" in scan.entries and b".git" in scan.left:
+        from econode.exec.folders.git import empty_repository
+
         # DVC refuses to start outside a git repository, but needs none of its content.
         stand_ins = StandIns(obstacle="DVC needs a whole repository, and gets an empty one")
         for path, content in empty_repository.make_files().items():
