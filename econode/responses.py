@@ -396,7 +396,10 @@ class JobShown(TypedDict):
 
     `after` is the id of the job that this one follows. Until it has that job's files, `chain` is
     `waiting`, or `paused` if the user must act; `waits` then says how. A single detached command is
-    `moving` while it is between two sellers."""
+    `moving` while it is between two sellers.
+
+    `ran_on` are the machines that have done its direct work; null is this one. A failed sweep is
+    `redone_by` a later job of the same command, folder and number of inputs that has succeeded."""
 
     id: str
     name: str
@@ -429,6 +432,8 @@ class JobShown(TypedDict):
     after: str | None
     chain: Literal["paused", "waiting"] | None
     moving: bool
+    ran_on: list[str | None]
+    redone_by: str | None
 
 
 class JobPage(TypedDict):
@@ -468,13 +473,15 @@ class Sold(TypedDict):
     """A capability or a model on offer, and the `tasks` that the node has won and not yet finished.
 
     `runs` of any capability are under way on its `workers`, or wait for them. `run_ms` is the mean
-    of its latest runs. A model has no tasks; its runs are the calls to its server."""
+    of its latest runs. A model has no tasks; its runs are the calls to its server. `busy` workers
+    run anything now, guests' commands included."""
 
     name: str
     tasks: int
     runs: int
     workers: int
     run_ms: int | None
+    busy: int
 
 
 class TaskScore(TypedDict):
@@ -571,6 +578,20 @@ class Concern(TypedDict):
     task: Task
 
 
+class Holding(TypedDict):
+    """Credits of this node that are not free: `where` they are, and when they return.
+
+    `where` continues the amount, as in "prepaid at PEERID". If `returns_ms` is set, that time ends
+    the clause `returns`. `peer_id` is a tab's seller, or an invitation's own account."""
+
+    kind: Literal["bond", "deposits", "escrow", "invitation", "prepaid", "tasks", "unclaimed"]
+    credits: int
+    where: str
+    returns: str
+    returns_ms: int | None
+    peer_id: str | None
+
+
 class Overview(TypedDict):
     """The node's own account in all its committees.
 
@@ -586,7 +607,8 @@ class Overview(TypedDict):
     and models) that buyers have signed for. They move into `periods` when their seller claims them.
 
     `invitation_credits` is the default gift of an invitation now. `invitation_seat` says whether an
-    invitation can carry this node's consent to a seat."""
+    invitation can carry this node's consent to a seat. `holdings` say where the credits are that
+    are not free."""
 
     free: int
     bonded: int
@@ -604,6 +626,7 @@ class Overview(TypedDict):
     unclaimed_spent: int
     invitation_credits: int
     invitation_seat: bool
+    holdings: list[Holding]
 
 
 class OwnBallot(TypedDict):
@@ -773,17 +796,20 @@ class OpenTab(TypedDict):
 
 class CallRates(TypedDict):
     """The price of a call in credits, and of a million units of its input and of its output. The
-    units are tokens for a model, and bytes for any other capability."""
+    units are tokens for a model, and bytes for any other capability. Commands and functions are
+    paid by time: their output is milliseconds, and they have a price `per_core_hour`."""
 
     per_call: float
     per_million_inputs: int
     per_million_outputs: int
+    per_core_hour: float | None
 
 
 class KnownSeller(TypedDict):
     """This node's experience with one seller of a capability or model.
 
-    `rates` is its latest quote, None if it made none. `note` says why it passed or failed last."""
+    `rates` is its latest quote, None if it made none; `price` has it in words. `note` says why it
+    passed or failed last."""
 
     name: str
     peer: str
@@ -791,6 +817,7 @@ class KnownSeller(TypedDict):
     first_byte_ms: float | None
     failures: int
     note: str
+    price: str
 
 
 class SellerOutlook(TypedDict):

@@ -127,7 +127,8 @@ class QueuedJob(Answer, frozen=True):
 
     `waiting` and `started` count its commands, and each of them reserves the given amounts. One
     that `borrows` also uses idle cores. Only the buyer and the machine's owner get the `command`
-    line and the whole id. `waits` says why it does not move.
+    line and the whole id. `waits` says why it does not move. A job on this machine is `stopping`
+    from its cancellation until its commands have ended.
     """
 
     job: str
@@ -144,6 +145,7 @@ class QueuedJob(Answer, frozen=True):
     waiting: int
     started: int
     urgent: bool = False
+    stopping: bool = False
 
 
 class MachineQueue(Answer, frozen=True):

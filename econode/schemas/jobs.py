@@ -98,6 +98,9 @@ class JobShown(Answer, frozen=True):
     `after` is the id of the job that this one follows. Until it has that job's files, `chain` is
     `waiting`, or `paused` if the user must act; `waits` then says how. A single detached command is
     `moving` while it is between two sellers.
+
+    `ran_on` are the machines that have done its direct work; null is this one. A failed sweep is
+    `redone_by` a later job of the same command, folder and number of inputs that has succeeded.
     """
 
     id: str
@@ -129,6 +132,8 @@ class JobShown(Answer, frozen=True):
     after: str | None = None
     chain: ChainState | None = None
     moving: bool = False
+    ran_on: tuple[str | None, ...] = ()
+    redone_by: str | None = None
 
     @property
     def cost(self) -> float:

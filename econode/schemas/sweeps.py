@@ -67,7 +67,8 @@ class InputShown(Answer, frozen=True):
 
     A `failure` without an exit code is a limit that the input has met, or else
     `is_machines_failure`. The seller measures `run_ms` and the peak `memory_bytes`; they are null
-    if they are unknown.
+    if they are unknown. Only a list of failed inputs has their `number` and `text`, and only if the
+    node can read the project's history.
     """
 
     index: int
@@ -78,6 +79,8 @@ class InputShown(Answer, frozen=True):
     is_machines_failure: bool = False
     run_ms: int | None = None
     memory_bytes: int | None = None
+    number: int | None = None
+    text: str | None = None
 
 
 class SweepShown(Answer, frozen=True):

@@ -5,6 +5,7 @@ import hashlib
 from collections.abc import Iterable, Sequence
 
 import trio
+from msgspec.structs import replace
 
 from crdt import facts
 from crdt.facts import Fact, load_own_fact
@@ -27,6 +28,8 @@ from node.membership.seats.steward import Steward
 from node.membership.seats.views import describe_reliance, list_applicants
 from node.models.service import ModelService
 from node.monitoring.alarms import list_alarms, list_warnings
+from node.monitoring.concerns import describe_limited_address, list_concerns
+from node.monitoring.overview.holdings import list_holdings
 from node.monitoring.partners.service import PartnerService
 from node.network.router.keeper import PortKeeper
 from node.network.router.outside import OutsideWatch
@@ -122,7 +125,9 @@ class CommitteeService(TaskService):
             roles.append("agent")
         if core.memory.is_observing():
             roles.append("observing")
-        return Status(
+        partners = node.services[PartnerService].describe() if place is node.main else None
+        is_alone = partners is not None and not partners.count
+        status = Status(
             peer_id=compute_peer_id(node.key.public),
             network=node.genesis.name,
             network_id=node.network.hex(),
@@ -165,8 +170,10 @@ class CommitteeService(TaskService):
             prepaid=node.services[Outlook].describe() if place is node.main else None,
             models=node.services[ModelService].list_names(),
             sharing=node.services[SharingService].describe(),
-            partners=node.services[PartnerService].describe() if place is node.main else None,
+            partners=partners,
+            limited_address=describe_limited_address(node.list_own_addresses() if is_alone else ()),
         )
+        return replace(status, concerns=list_concerns(status))
 
     def _describe_trade(self) -> OwnTrade:
         state = self._place.chain.state
@@ -180,6 +187,7 @@ class CommitteeService(TaskService):
             selling=sum(task.executor == me for task in tasks),
             checking=sum(me in task.verifiers for task in tasks),
             buying=sum(task.requester == me for task in tasks),
+            holdings=tuple(list_holdings(self._place)),
         )
 
     async def capabilities(self) -> Capabilities:

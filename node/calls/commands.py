@@ -13,7 +13,7 @@ from node.commands.common import (
 )
 
 if TYPE_CHECKING:
-    from node.calls.schemas import CallRates, Tabs
+    from node.calls.schemas import Tabs
 
 
 def _list(home: HomeOption = None, as_json: JsonOption = False) -> None:
@@ -56,7 +56,7 @@ def _render(listing: Tabs) -> list[str]:
         (
             seller.name,
             seller.peer,
-            _render_rates(seller.rates),
+            seller.rates.describe() if seller.rates else "none",
             "" if seller.first_byte_ms is None else f"{seller.first_byte_ms:.0f} ms",
             seller.note,
         )
@@ -69,14 +69,6 @@ def _render(listing: Tabs) -> list[str]:
         f"since the start: {listing.spent:.3f} credits spent, {listing.earned:.3f} earned",
     ]
     return lines
-
-
-def _render_rates(rates: CallRates | None) -> str:
-    if rates is None:
-        return "none"
-    if rates.per_call:
-        return f"{rates.per_call:g} a call"
-    return f"{rates.per_million_inputs} in, {rates.per_million_outputs} out per million"
 
 
 def register(root: typer.Typer) -> None:

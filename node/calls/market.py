@@ -52,6 +52,8 @@ class CallMarket:
     """By seller, the id of its offer where that is not `capability`. Offers of one name and version
     compete although their descriptions, and so their ids, differ."""
     asked_max: int = ASKED_MAX
+    is_timed: bool = False
+    """Whether its calls are paid by run time."""
     records: dict[bytes, CallExperience] = field(default_factory=dict)
     invited: list[bytes] = field(default_factory=list)
     waiting: set[bytes] = field(default_factory=set)

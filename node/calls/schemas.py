@@ -8,11 +8,20 @@ from node.schemas.status import Prepaid
 
 class CallRates(Answer, frozen=True):
     """The price of a call in credits, and of a million units of its input and of its output. The
-    units are tokens for a model, and bytes for any other capability."""
+    units are tokens for a model, and bytes for any other capability. Commands and functions are
+    paid by time: their output is milliseconds, and they have a price `per_core_hour`."""
 
     per_call: float
     per_million_inputs: int
     per_million_outputs: int
+    per_core_hour: float | None = None
+
+    def describe(self) -> str:
+        if self.per_core_hour is not None:
+            return f"{self.per_core_hour:,.10g} a core-hour"
+        if self.per_call:
+            return f"{self.per_call:g} a call"
+        return f"{self.per_million_inputs} in, {self.per_million_outputs} out per million"
 
 
 class OpenTab(Answer, frozen=True):
@@ -37,7 +46,8 @@ class OpenTab(Answer, frozen=True):
 class KnownSeller(Answer, frozen=True):
     """This node's experience with one seller of a capability or model.
 
-    `rates` is its latest quote, None if it made none. `note` says why it passed or failed last.
+    `rates` is its latest quote, None if it made none; `price` has it in words. `note` says why it
+    passed or failed last.
     """
 
     name: str
@@ -46,6 +56,7 @@ class KnownSeller(Answer, frozen=True):
     first_byte_ms: float | None
     failures: int
     note: str
+    price: str = ""
 
 
 class Tabs(Answer, frozen=True):

@@ -180,15 +180,18 @@ class CallService:
         for market in self._buyer.markets.values():
             for record in (market.records[seller] for seller in market.invited):
                 first_byte_us = record.first_byte_us
+                rates = None if record.rates is None else _describe_rates(market, record.rates)
                 yield schemas.KnownSeller(
                     name=market.name,
                     peer=compute_peer_id(record.seller),
-                    rates=None if record.rates is None else _describe_rates(record.rates),
+                    rates=rates,
                     first_byte_ms=first_byte_us / 1000 if first_byte_us else first_byte_us,
                     failures=record.failures,
                     note=record.note,
+                    price=rates.describe() if rates else "",
                 )
 
 
-def _describe_rates(rates: Rates) -> schemas.CallRates:
-    return schemas.CallRates(rates.per_call / MICRO, rates.per_input, rates.per_output)
+def _describe_rates(market: CallMarket, rates: Rates) -> schemas.CallRates:
+    hourly = 3_600_000 * rates.per_output / MICRO if market.is_timed else None
+    return schemas.CallRates(rates.per_call / MICRO, rates.per_input, rates.per_output, hourly)

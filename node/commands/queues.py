@@ -77,6 +77,8 @@ def _list_cells(job: QueuedJob) -> tuple[str, ...]:
 
 
 def _describe_state(job: QueuedJob) -> str:
+    if job.stopping:
+        return "stopping"
     state = f"{job.state}, urgent" if job.urgent and job.waiting else job.state
     if job.started + job.waiting > 1:
         return f"{state} ({job.started:,} started, {job.waiting:,} waiting)"

@@ -55,6 +55,10 @@ _Prices = Annotated[bool, Query(description="Add each machine's price and load o
 _First = Annotated[
     int | None, Query(ge=0, le=1 << 50, description="List the inputs from this index on.")
 ]
+_Failed = Annotated[bool, Query(description="List only the failed inputs, with their names.")]
+_Input = Annotated[
+    int | None, Query(ge=0, le=1 << 50, description="The index of a detached sweep's input.")
+]
 _Local = Annotated[bool, Query(description="Ask no partner.")]
 
 
@@ -124,9 +128,9 @@ class CommandHandlers(Handlers):
         return StreamingResponse(pieces, media_type=BYTES)
 
     @handles(routes.LOG)
-    async def _show_log(self, prefix: Prefix) -> Response:
+    async def _show_log(self, prefix: Prefix, index: _Input = None) -> Response:
         """Get the end of a command's output from its seller."""
-        return answer(await self._node.services[CommandPurchases].read_log(prefix.lower()))
+        return answer(await self._node.services[CommandPurchases].read_log(prefix.lower(), index))
 
     @handles(routes.USAGE)
     async def _show_usage(self, prefix: Prefix) -> Response:
@@ -139,9 +143,14 @@ class CommandHandlers(Handlers):
         return answer(await self._node.services[CommandPurchases].cover(prefix.lower()))
 
     @handles(routes.SWEEP)
-    async def _show_sweep(self, prefix: Prefix, first: _First = None) -> Response:
+    async def _show_sweep(
+        self, prefix: Prefix, first: _First = None, failed: _Failed = False
+    ) -> Response:
         """Show where the inputs of an `exec --each` are, and how each has ended."""
-        return answer(self._node.services[Sweeps].show(prefix.lower(), first))
+        sweeps = self._node.services[Sweeps]
+        if failed:
+            return answer(await sweeps.show_failed(prefix.lower(), first or 0))
+        return answer(sweeps.show(prefix.lower(), first))
 
     @handles(routes.SWEEP_TURN)
     async def _take_turn(self, prefix: Prefix, request: Request) -> Response:

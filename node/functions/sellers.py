@@ -103,6 +103,7 @@ class FunctionSellerList:
     def get_market(self, native: bytes) -> CallMarket:
         by_price = partial(self._rank_by_price_and_set_cap, native)
         market = self._buyer.get_market(compute_functions_id(native), "functions", by_price)
+        market.is_timed = True
         market.asked_max = QUOTED_SELLERS_MAX
         return market
 

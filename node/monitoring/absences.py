@@ -27,12 +27,15 @@ class Absences:
         if not is_up:
             put_newest(self._disconnected_at_ms, peer, read_timer_ms(), LOST_MAX)
 
+    def count_silent_ms(self, peer: bytes) -> int:
+        """For how long a peer that is not connected has been so."""
+        return read_timer_ms() - self._disconnected_at_ms.get(peer, self._node.started_ms)
+
     def list_alarms(self) -> list[str]:
         """An alarm for each member that has long been disconnected. It is raised only if this node
         is a member, and the other members form a quorum that could vote the absent one out.
         """
         node = self._node
-        now_ms = read_timer_ms()
         online = {link.peer for link in node.transport.links() if link.connected}
         online.add(node.key.public)
         alarms = []
@@ -44,7 +47,7 @@ class Absences:
             for member in committee.members:
                 if member in online:
                     continue
-                silent_ms = now_ms - self._disconnected_at_ms.get(member, node.started_ms)
+                silent_ms = self.count_silent_ms(member)
                 if silent_ms >= SILENT_MS:
                     alarms.append(_describe_absence(place, member, silent_ms))
         return alarms

@@ -16,6 +16,29 @@ class HaltedMarket(Answer, frozen=True):
     until_ms: int
 
 
+class Holding(Answer, frozen=True):
+    """Credits of this node that are not free: `where` they are, and when they return.
+
+    `where` continues the amount, as in "prepaid at PEERID". If `returns_ms` is set, that time ends
+    the clause `returns`. `peer_id` is a tab's seller, or an invitation's own account.
+    """
+
+    kind: Literal["bond", "prepaid", "unclaimed", "tasks", "escrow", "deposits", "invitation"]
+    credits: int
+    where: str
+    returns: str
+    returns_ms: int | None = None
+    peer_id: str | None = None
+
+
+class StatusConcern(Answer, frozen=True):
+    """One thing that the owner should know now. `remedy` may be empty."""
+
+    kind: Literal["stopped", "alarm", "warning", "no-partner", "address", "partners-offline"]
+    text: str
+    remedy: str = ""
+
+
 class OwnTrade(Answer, frozen=True):
     """The node's own credits, offers and unfinished tasks in one committee."""
 
@@ -28,6 +51,8 @@ class OwnTrade(Answer, frozen=True):
     selling: int
     checking: int
     buying: int
+    holdings: tuple[Holding, ...] = ()
+    """The parts of `bonded` and `held`, and the gifts of open invitations."""
 
 
 class Trading(Answer, frozen=True):
@@ -208,6 +233,11 @@ class Status(Answer, frozen=True):
     partners: PartnerList | None = None
     """None in committees other than `main`."""
     outside: OutsideAddress | None = None
+    limited_address: str = ""
+    """While the node has neither a partner nor an address on the internet: the address that an
+    invitation names, and who can reach it."""
+    concerns: tuple[StatusConcern, ...] = ()
+    """The troubles of the other fields, each once and the worst first, without `halts`."""
 
 
 class Health(Answer, frozen=True):

@@ -2,6 +2,7 @@
 
 from identity.keys import compute_peer_id
 from node.machine.clock import read_timer_ms
+from node.monitoring.absences import SILENT_MS, Absences
 from node.monitoring.versions import explain_outdated
 from node.place import Place
 from node.problem import Problem
@@ -138,7 +139,10 @@ def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
             f"committee {place.name} needs {committee.q} of its {committee.n} members, and these"
             f" are not connected: {_format_members(absent)}"
         )
-    advice = _LOST_QUORUM_ADVICE if place.id == node.main_id else ""
+    # A restart or an upgrade is no reason to give up a network.
+    gone = sum(node.services[Absences].count_silent_ms(member) >= SILENT_MS for member in absent)
+    may_be_lost = place.id == node.main_id and committee.n - gone < committee.q
+    advice = _LOST_QUORUM_ADVICE if may_be_lost else ""
     if node.observed_address and not node.transport.reach.addresses:
         advice = _NEW_ADDRESS_ADVICE + advice
     return Problem(

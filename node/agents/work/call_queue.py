@@ -44,6 +44,9 @@ class CallQueue:
             left=self.admission.get_unclaimed_resources(),
         )
 
+    def count_busy_workers(self, capability_id: bytes) -> int:
+        return self._registry.lent_slots.get(capability_id, self._slots).borrowed_tokens
+
     def count_busy(self) -> int:
         return self._slots.borrowed_tokens + self._slots.statistics().tasks_waiting
 

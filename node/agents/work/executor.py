@@ -184,6 +184,10 @@ class CapabilityExecutor:
         needs = Needs(*amounts)
         return needs.cores <= self._runner_context.workers and self.admission.resources.meets(needs)
 
+    def count_busy_workers(self, capability_id: bytes) -> int:
+        """The workers of a capability that are in use, for whatever work."""
+        return self._queue.count_busy_workers(capability_id)
+
     def count_busy(self) -> int:
         """The workers in use, and the runs that wait for one."""
         return self._queue.count_busy()

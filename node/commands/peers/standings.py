@@ -71,6 +71,8 @@ def render_opinions(standing: Standing, score: Score | None) -> list[str]:
 
 def _describe_score(standing: Standing) -> str:
     parts = ["banned"] * standing.banned + ["avoided"] * standing.avoided + ["new"] * standing.new
+    if standing.summary and not standing.new:  # a node of 0.7.0 has only the scores
+        return ", ".join([*parts, standing.summary])
     if standing.score_ppm is not None:
         parts.append(_format_score(standing.score_ppm))
     if standing.task_score_ppm is not None:

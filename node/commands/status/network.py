@@ -23,7 +23,7 @@ from node.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
     from node.home.folder import Home
-    from node.schemas.status import ModelNames, OwnTrade, Reliance, Status, Trading
+    from node.schemas.status import Holding, ModelNames, OwnTrade, Reliance, Status, Trading
 
 _MEASURE_SECONDS = 0.5
 
@@ -65,9 +65,7 @@ def status(
         if state.trading and state.trading.works and short_status.are_all_partners_offline(pool):
             rows = [("trading", "works, but no partner is online")]
         rows += short_status.list_short_rows(state, pool, jobs, queue_rows)
-        # One alarm only repeats the rows on trading.
-        repeated = f"{state.trading.reason}; {state.trading.remedy}" if state.trading else ""
-        rows += [(label, text) for label, text in _list_troubles(state) if text != repeated]
+        rows += _list_concerns(state)
         rows += _list_key_reminder(open_home(home))
         rows.append(("details", complete_commands("econode status --all")))
     else:
@@ -89,6 +87,21 @@ def _list_key_reminder(home: Home) -> list[tuple[str, str]]:
     if not key_copy.lacks_key_copy(home):
         return []
     return [("key", complete_commands(f"save a copy: {key_copy.REMEDY}"))]
+
+
+def _list_concerns(state: Status) -> list[tuple[str, str]]:
+    """The short form's last rows. Its rows on trading and partners have the other concerns."""
+    from node.monitoring.concerns import list_concerns
+
+    concerns = list_concerns(state)
+    rows = [("halted", tell_halt(halt)) for halt in state.halts]
+    for kind, label in (("address", "address"), ("warning", "warning"), ("alarm", "ALARM")):
+        rows += [
+            (label, "; ".join(filter(None, (concern.text, concern.remedy))))
+            for concern in concerns
+            if concern.kind == kind
+        ]
+    return rows
 
 
 def _list_troubles(state: Status) -> list[tuple[str, str]]:
@@ -197,10 +210,18 @@ def _list_own(
         return [disk]
     return [
         ("credits", f"{own.free} free, {own.bonded} bonded, {own.held} held for open trades"),
+        *(("not free", _describe_holding(holding)) for holding in own.holdings),
         ("offers", ", ".join(offers or own.offers) or "none"),
         ("work", f"selling {own.selling} tasks, checking {own.checking}, buying {own.buying}"),
         disk,
     ]
+
+
+def _describe_holding(holding: Holding) -> str:
+    from node.machine.local_time import tell_clock
+
+    time = "" if holding.returns_ms is None else f" {tell_clock(holding.returns_ms)}"
+    return f"{holding.credits:,} {name_peers_in(holding.where)}; {holding.returns}{time}"
 
 
 def _describe_reachability(dialable: bool | None, relays: tuple[str, ...]) -> str:

@@ -1,5 +1,6 @@
 """The short form of `econode status`, for a terminal: the machines, running jobs and credits."""
 
+from collections import Counter
 from collections.abc import Sequence
 
 from econode.schemas.jobs import JobShown
@@ -20,6 +21,7 @@ from node.tasks.jobs import routes as job_routes
 _MACHINES_SHOWN = 6
 _JOBS_SHOWN = 3
 _NAMES_SHOWN = 3
+_HOLDINGS_SHOWN = 4
 _TEXT_CHARS = 60
 _FUNCTIONS = "Python functions"
 
@@ -205,9 +207,16 @@ def _list_calls(state: Status, pool: Pool) -> Rows:
 def _describe_credits(state: Status) -> str:
     if state.own is None:
         return "unknown"
-    amounts = {"as deposit": state.own.bonded, "set aside for work": state.own.held}
+    amounts = Counter[str]()
+    for holding in state.own.holdings:
+        amounts[name_peers_in(holding.where)] += holding.credits
+    if not amounts:  # a node of 0.7.0 lists no holdings
+        amounts.update({"as your bond": state.own.bonded, "set aside for work": state.own.held})
+    elif len(amounts) > _HOLDINGS_SHOWN:
+        largest = Counter(dict(amounts.most_common(_HOLDINGS_SHOWN - 1)))
+        amounts = largest + Counter({"elsewhere": amounts.total() - largest.total()})
     if state.prepaid:
-        amounts |= {"owed by you": state.prepaid.owes, "owed to you": state.prepaid.is_owed}
+        amounts.update({"owed by you": state.prepaid.owes, "owed to you": state.prepaid.is_owed})
     others = [f"{amount:,} {label}" for label, amount in amounts.items() if amount]
     return ", ".join([f"{state.own.free:,} free", *others])
 

@@ -70,6 +70,7 @@ class Bids:
 
     def get_market(self) -> CallMarket:
         market = self._buyer.get_market(PRODUCT, "commands", self._list_sellers)
+        market.is_timed = True
         market.asked_max = QUOTED_SELLERS_MAX
         return market
 

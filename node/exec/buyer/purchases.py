@@ -370,15 +370,20 @@ class CommandPurchases:
                 return messages.decode(request, Fetched).run in runs
         return False
 
-    async def read_log(self, prefix: str) -> CommandLog:
-        """Fetch the output of a job's command from the depot or its seller. Raises Problem."""
+    async def read_log(self, prefix: str, index: int | None = None) -> CommandLog:
+        """Fetch the output of a job's command, or of its input with this `index`, from the depot or
+        its seller. Raises Problem."""
         job = self._jobs.get_own(prefix)
-        if (command := job.record.command) is None:
+        if index is not None:
+            seller, run = self._node.services[Sweeps].find_run(prefix, index)
+        elif command := job.record.command:
+            seller, run = parse_peer_id(command.seller), bytes.fromhex(command.run)
+        else:
             raise Problem("not-found", "only a single command has a log", status=404)
-        request = messages.encode(Poll(bytes.fromhex(command.run), None))
+        request = messages.encode(Poll(run, None))
         try:
             with trio.fail_after(_LOG_TIMEOUT_SECONDS):
-                response = await self.forward_request(parse_peer_id(command.seller), job, request)
+                response = await self.forward_request(seller, job, request)
             progress: Progress = messages.decode(response, Progress)
         except trio.TooSlowError, InvalidBytes:
             raise Problem("seller-failed", "it has sent no log", status=502) from None

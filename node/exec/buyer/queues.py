@@ -104,7 +104,18 @@ class QueueViews:
         listing = self._sales.list_queue(None if is_owner else me)
         if wants_prices:
             listing = replace(listing, prices=self._node.services[Pricing].list_prices())
-        return self._describe(me, listing)
+        queue = self._describe(me, listing)
+        stopping = [
+            (compute_peer_id(sale.call.buyer), sale.record.job.hex())
+            for sale in self._sales.list_unfinished()
+            if sale.is_stopping
+        ]
+
+        def mark(job: QueuedJob) -> QueuedJob:  # some tokens get only the start of a job's id
+            ids = (id_ for buyer, id_ in stopping if buyer == job.buyer)
+            return replace(job, stopping=any(id_.startswith(job.job) for id_ in ids))
+
+        return replace(queue, jobs=tuple(map(mark, queue.jobs)))
 
     def _describe(self, machine: bytes, listing: QueueListing | str) -> MachineQueue:
         names = self._node.services[Naming].list_shown()

@@ -40,6 +40,7 @@ from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
 from node.services.avoided import AVOIDED
 from node.services.direct_scores import DirectScores
+from node.tasks.jobs.machines import OWN_MACHINE
 from node.tasks.jobs.service import Jobs
 from node.tasks.jobs.store import TrackedJob
 from protocols.exec.placing import FULL_TRUST, compute_trust, deal_by_trust
@@ -257,6 +258,7 @@ class Sweeps:
             supervisor = self._register(_make_record(id_, plan, self._read_trust))
             self._store.put(("inputs", b"", id_), msgspec.msgpack.encode(plan.inputs))
             job.record.is_detached = True
+            job.record.sweep_folder = plan.folder
             job.run_state = RunState.QUEUED
             self._jobs.save(job)
             self._update_job(supervisor)
@@ -311,8 +313,10 @@ class Sweeps:
 
     async def take_turn(self, prefix: str, turn: SweepTurn) -> SweepDuties:
         """Take an attending command's news, and say what it must do next."""
-        id_ = self._jobs.get_own(prefix).record.id
+        job = self._jobs.get_own(prefix)
+        id_ = job.record.id
         if id_ not in self._supervisors:
+            job.record.sweep_folder = turn.folder
             self._forget_old()
             self._register(turns.make_record(id_, turn))
         supervisor = self._supervisors[id_]
@@ -320,7 +324,7 @@ class Sweeps:
         known = len(sweep.arrays)
         changed = turns.apply(supervisor, turn)
         self._begin_tending(supervisor, sweep.arrays[known:])
-        self._file_endings(sweep)
+        self._file_endings(sweep, job)
         supervisor.look().decide()
         for array in sweep.arrays:
             if not array.is_direct and (array in changed or array.leaving):
@@ -331,10 +335,13 @@ class Sweeps:
         self._update_job(supervisor)
         return duties
 
-    def _file_endings(self, sweep: SweepRecord) -> None:
+    def _file_endings(self, sweep: SweepRecord, job: TrackedJob) -> None:
         pages = self._pages.setdefault(sweep.job, {})
         for index, ending in sweep.endings.items():
             number = index // _PAGE_INPUTS
+            seller = sweep.arrays[ending.array].seller
+            machine = OWN_MACHINE if seller == HOME else compute_peer_id(seller)
+            self._jobs.note_input(job, machine, ending.run_ms)
             pages.setdefault(number, {})[index] = ending
             self._store.put(("endings", sweep.job, b"%d" % number), pages[number])
         sweep.endings = {}
@@ -384,6 +391,22 @@ class Sweeps:
         moved = tuple(sorted(moving))
         return SweepShown(sweep.folder, tuple(parts), moved, reason, sweep.count, listed, inherited)
 
+    async def show_failed(self, prefix: str, first: int) -> SweepShown:
+        """Like `show`, but it lists only the failed ones of those inputs, and names them."""
+        job = self._get(prefix).sweep.job.hex()
+        shown = self.show(prefix, first)
+        return await trio.to_thread.run_sync(_keep_failed, job, shown)
+
+    def find_run(self, prefix: str, index: int) -> tuple[bytes, bytes]:
+        """The seller and the run of a detached sweep's input."""
+        sweep = self._get(prefix).sweep
+        for array in () if sweep.is_attended else sweep.arrays:
+            if index in array.inputs:
+                return array.seller, sweep.compute_run_id(index)
+        detail = f"expected an input that a seller has of a detached sweep, got {index}"
+        remedy = "`econode job show` lists the inputs"
+        raise Problem("not-found", detail, where="input", remedy=remedy, status=404)
+
     def _list_inputs(self, sweep: SweepRecord, first: int) -> Iterator[InputShown]:
         job = self._jobs.find(sweep.job)
         is_over = job is None or job.record.report.closed or job.record.is_cancelled
@@ -422,6 +445,13 @@ class Sweeps:
         self._jobs.save(job)
         self._update_job(supervisor)
         return self.show(prefix)
+
+
+def _keep_failed(job: str, shown: SweepShown) -> SweepShown:
+    from econode.exec.sweeps.input_names import name_inputs  # slow to import
+
+    failed = (each for each in name_inputs(job, shown, shown.inputs) if each.state == "failed")
+    return replace(shown, parts=(), inputs=tuple(failed), inherited=())
 
 
 def _name_place(array: Array, text: str) -> str:

@@ -106,6 +106,11 @@ class Sale:
     def is_over(self) -> bool:
         return not (self.record.is_open or self._waiting or self._attempts)
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether `stop` was called, and some runs have yet to end."""
+        return self.record.outcome is not None and bool(self._attempts)
+
     def tally(self) -> StageCounts:
         return StageCounts(
             len(self._waiting), len(self._attempts), self.record.done, self.record.failed

@@ -3,6 +3,7 @@
 from typing import Literal
 
 from node.schemas.answer import Answer
+from node.schemas.status import Holding
 from node.schemas.tasks import Task
 
 
@@ -29,7 +30,8 @@ class Sold(Answer, frozen=True):
     """A capability or a model on offer, and the `tasks` that the node has won and not yet finished.
 
     `runs` of any capability are under way on its `workers`, or wait for them. `run_ms` is the mean
-    of its latest runs. A model has no tasks; its runs are the calls to its server.
+    of its latest runs. A model has no tasks; its runs are the calls to its server. `busy` workers
+    run anything now, guests' commands included.
     """
 
     name: str
@@ -37,6 +39,7 @@ class Sold(Answer, frozen=True):
     runs: int
     workers: int
     run_ms: int | None
+    busy: int = 0
 
 
 class Concern(Answer, frozen=True):
@@ -61,7 +64,8 @@ class Overview(Answer, frozen=True):
     and models) that buyers have signed for. They move into `periods` when their seller claims them.
 
     `invitation_credits` is the default gift of an invitation now. `invitation_seat` says whether
-    an invitation can carry this node's consent to a seat.
+    an invitation can carry this node's consent to a seat. `holdings` say where the credits are that
+    are not free.
     """
 
     free: int
@@ -80,6 +84,7 @@ class Overview(Answer, frozen=True):
     unclaimed_spent: int = 0
     invitation_credits: int = 0
     invitation_seat: bool = False
+    holdings: tuple[Holding, ...] = ()
 
 
 class Access(Answer, frozen=True):

@@ -8,17 +8,16 @@ from collections.abc import Awaitable, Callable, Iterator
 
 import trio
 
-from node.calls.totals import Totals
 from node.home.credits import choose_credits, limit_invitation
 from node.membership.seats.book import SeatBook
 from node.models.shelf import Shelf
+from node.monitoring.overview.holdings import count_unclaimed, list_holdings
 from node.monitoring.overview.schemas import Concern, Overview, Period, Sold
 from node.monitoring.overview.takings import Takings
 from node.monitoring.overview.tally import compute_runway_ms, join_periods
 from node.place import NodeContext, Place
 from node.schemas.tasks import Task
 from node.tasks.jobs.service import Jobs
-from protocols.ledger.tabs.rules import compute_payout
 
 _COUNTING_SECONDS = 1.0
 _TASKS_SHOWN_MAX = 5
@@ -75,19 +74,17 @@ class Overviews:
             unclaimed_spent=unclaimed.spent,
             invitation_credits=limit_invitation(choose_credits(self._node.genesis), main_free),
             invitation_seat=self._node.services[SeatBook].may_consent(),
+            holdings=tuple(holding for place in places for holding in list_holdings(place)),
         )
 
     def _count_unclaimed(self) -> Counter[str]:
         """The credits that this node would have "earned" and "spent" if all its tabs were claimed
         now. A seller lets small amounts wait for hours, since each claim costs a fee.
         """
-        totals = self._node.services[Totals]
         unclaimed = Counter[str]()
         for tab in self._node.main.chain.state.books.tabs.list_of(self._me):
-            terms = totals.make_terms(tab.buyer, tab.seller, tab.number)
-            if statement := totals.get(terms):
-                category = "earned" if tab.seller == self._me else "spent"
-                unclaimed[category] += compute_payout(tab, terms.read(statement).amount)
+            category = "earned" if tab.seller == self._me else "spent"
+            unclaimed[category] += count_unclaimed(self._node, tab)
         return unclaimed
 
     def _list_awaiting(self, place: Place) -> Iterator[_RankedTask]:
@@ -115,9 +112,11 @@ class Overviews:
             ids = [id_ for id_ in names if names[id_] == name]
             load = max(map(self._node.executor.get_load, ids), key=lambda load: len(load.runs_ms))
             count = sum(won[id_] for id_ in ids)
-            yield Sold(name, count, load.held, load.workers, load.mean_ms or None)
+            busy = max(map(self._node.executor.count_busy_workers, ids))
+            yield Sold(name, count, load.held, load.workers, load.mean_ms or None, busy)
         for name, model in sorted(self._node.services[Shelf].own.items()):
-            yield Sold(name, 0, model.server.under_way, model.jobs, None)
+            calls = model.server.under_way
+            yield Sold(name, 0, calls, model.jobs, None, min(calls, model.jobs))
 
 
 async def _describe_first(candidates: list[_RankedTask], describe: Describe) -> tuple[Concern, ...]:

@@ -12,6 +12,7 @@ from node.monitoring.partners.pool import PoolView
 from node.monitoring.partners.prices import DirectPrices
 from node.monitoring.partners.service import PartnerService
 from node.monitoring.partners.standings import StandingView
+from node.monitoring.partners.summaries import RecordSummaries
 
 FEATURE = Feature(
     handlers=PartnerHandlers,
@@ -24,6 +25,7 @@ FEATURE = Feature(
         AvoidingSweeps,
         score_history.ScoreHistory,
         StandingView,
+        RecordSummaries,
         awards.AwardBook,
         DirectPrices,
     ),

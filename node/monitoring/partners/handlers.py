@@ -15,6 +15,7 @@ from node.monitoring.partners.awards import AWARDS_MAX, AwardBook
 from node.monitoring.partners.pool import PoolView
 from node.monitoring.partners.schemas import Usage
 from node.monitoring.partners.standings import StandingView
+from node.monitoring.partners.summaries import RecordSummaries
 from node.monitoring.partners.usage import UsageBook
 from node.pages import cut_page
 
@@ -39,13 +40,15 @@ class PartnerHandlers(Handlers):
     ) -> Response:
         """List each account's record as a seller, its bond, and the buyers who have rated it."""
         only = None if account is None else parse_peer_id(check_peer("account", account))
-        return answer(self._node.services[StandingView].describe(only, history))
+        listing = self._node.services[StandingView].describe(only, history)
+        return answer(self._node.services[RecordSummaries].add_to_standings(listing))
 
     @handles(routes.AWARDS)
     async def _list_awards(self, limit: _AwardLimit = 20) -> Response:
         """List this node's latest choices of sellers for commands, functions and calls, each with
         all bids and the reason."""
-        return answer(self._node.services[AwardBook].describe(limit))
+        listing = self._node.services[AwardBook].describe(limit)
+        return answer(self._node.services[RecordSummaries].add_to_awards(listing))
 
     @handles(routes.USAGE)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:

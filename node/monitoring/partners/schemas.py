@@ -92,7 +92,8 @@ class Standing(Answer, frozen=True):
 
     `opinions` are those of this node and of the weightiest of the `buyers` who have rated it.
     `history` has the time and the value of each change of `score_ppm` that this node has seen, if
-    it was asked for. A light node knows neither `bonded` nor `task_score_ppm`.
+    it was asked for. A light node knows neither `bonded` nor `task_score_ppm`. `summary` stands
+    for the scores, as in "3 of 3 delivered; little is known yet".
     """
 
     peer_id: str
@@ -108,6 +109,7 @@ class Standing(Answer, frozen=True):
     buyers: int
     opinions: tuple[Opinion, ...]
     history: tuple[tuple[int, int], ...] = ()
+    summary: str = ""
 
 
 class GossipedLog(Answer, frozen=True):
@@ -170,6 +172,7 @@ class AwardBid(Answer, frozen=True):
     """One seller's bid, in credits for the award's `unit`. If it made none, `obstacle` says why.
 
     `score_ppm` was its reputation then. `wait_s` and `idle_cores` are stated only for commands.
+    `summary` is that of its present `Standing`.
     """
 
     peer_id: str
@@ -179,6 +182,7 @@ class AwardBid(Answer, frozen=True):
     wait_s: int | None = None
     idle_cores: int | None = None
     obstacle: str = ""
+    summary: str = ""
 
 
 class Award(Answer, frozen=True):

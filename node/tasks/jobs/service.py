@@ -12,7 +12,7 @@ a task. A second copy is a duplicate of a slow task.
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
-from itertools import islice
+from itertools import islice, takewhile
 
 import trio
 from msgspec.structs import replace
@@ -273,6 +273,15 @@ class Jobs:
         if record.id in self._jobs:
             self._store.put(record.id, record)
 
+    def note_input(self, job: TrackedJob, machine: str, run_ms: int) -> None:
+        """Record where an input of an attended sweep has ended. Bills count a seller's run time."""
+        if machine not in job.record.input_machines:
+            job.record.input_machines += (machine,)
+        if machine == OWN_MACHINE:
+            self.note_direct(job, machine, 1, run_ms)
+        else:
+            self.save(job)
+
     def get_own(self, prefix: str) -> TrackedJob:
         """A job that the request's token may act on. Raises Problem."""
         _check_own(job := self._find(prefix))
@@ -483,12 +492,26 @@ class Jobs:
         if job.open:
             await self.settling.settle(job)
         shown = replace(job.describe(read_clock_ms()), foreign=job.record.grant != _get_asker())
+        if shown.state == "failed" and job.record.sweep_folder:
+            shown = replace(shown, redone_by=self._find_redoing(job.record))
         if shown.kind == "exec" and not may_see_command(job):
             command = shown.command and replace(shown.command, folder="")
             # A paused chain names files, and quotes the failure of the job before it.
             waits = "it waits for the job before it" if shown.chain else shown.waits
             return replace(shown, name="exec", reason="", waits=waits, notes=(), command=command)
         return shown
+
+    def _find_redoing(self, failed: JobRecord) -> str | None:
+        """The id of a later sweep that has succeeded in place of this one, as by `--resume`."""
+
+        def identify(record: JobRecord) -> object:
+            return record.order.name, record.sweep_folder, record.total, record.grant
+
+        now_ms = read_clock_ms()
+        for job in takewhile(lambda job: job.record is not failed, self.list_newest()):
+            if identify(job.record) == identify(failed) and job.describe(now_ms).state == "done":
+                return job.record.id.hex()
+        return None
 
     def _find(self, prefix: str) -> TrackedJob:
         matches = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]

@@ -33,7 +33,7 @@ from node.machine.database import open_private
 from node.machine.disk_words import explain
 from node.problem import Problem
 from node.services.once import Begun
-from node.tasks.jobs.machines import MachineUsage
+from node.tasks.jobs.machines import OWN_MACHINE, MachineUsage
 from node.tasks.jobs.meanings import ResolvedName
 from protocols.calls.rates import MICRO, round_up
 
@@ -125,6 +125,10 @@ class JobRecord(msgspec.Struct):
     """The encoded inputs that a sweep has taken from the jobs before it."""
     is_output_read: bool = False
     """Whether a client has read its single command's output to the end."""
+    sweep_folder: bytes = b""
+    """The project of a sweep; empty for any other job."""
+    input_machines: tuple[str, ...] = ()
+    """The machines at which inputs of an attended sweep have ended, named as in `machines`."""
 
     @property
     def total(self) -> int | None:
@@ -265,7 +269,18 @@ class TrackedJob:
             after=record.after,
             moving=self.is_moving,
             chain=self.chain_state if state == "running" else None,
+            ran_on=self._list_machines(state),
         )
+
+    def _list_machines(self, state: State) -> tuple[str | None, ...]:
+        """A sweep also buys from sellers that get no input in the end. Those are left out."""
+        record = self.record
+        if record.command:
+            return (record.command.seller,)
+        names = list(record.input_machines or record.machines)
+        if record.input_machines and state == "running":
+            names += [name for name, usage in record.machines.items() if usage.run_ms]
+        return tuple(None if name == OWN_MACHINE else name for name in dict.fromkeys(names))
 
     def _compute_queued_ms(self, state: State, now_ms: int) -> int:
         record = self.record

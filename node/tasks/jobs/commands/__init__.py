@@ -247,10 +247,13 @@ def _describe(job: JobShown) -> dict[str, object]:
 def _name_partners(job: JobShown) -> str | None:
     if job.command:
         return name_end(job.command.seller)
-    sellers = [machine.seller for machine in job.machines if machine.seller]
-    if len(sellers) > 1:
-        return format_count(len(sellers), "partner")
-    return name_end(sellers[0]) if sellers else None
+    machines = job.ran_on or [machine.seller for machine in job.machines]  # a node of 0.7.0
+    names = [name_end(seller) for seller in machines if seller]
+    if len(names) > 1:
+        names = [format_count(len(names), "partner")]
+    if None in machines:
+        names.append("this machine")
+    return ", ".join(names) or None
 
 
 def _compute_duration_ms(job: JobShown) -> int:

@@ -1,14 +1,9 @@
 """Lists the inputs of a sweep for `econode job show`. The project's history has their names."""
 
-import os
 from collections.abc import Sequence
-from contextlib import closing, suppress
 from typing import Any
 
-from msgspec.structs import replace
-
-from econode.exec.folders.history import ProjectHistory, locate_history
-from econode.exec.sweeps.notes import NotedInput, load_failures, load_notes
+from econode.exec.sweeps.input_names import name_inputs
 from econode.schemas.sweeps import InputShown
 from econode.text.quantities import render_duration
 from node.client.client import NodeClient
@@ -35,31 +30,13 @@ def list_inputs(client: NodeClient, job: str) -> list[dict[str, Any]]:
         if problem.status not in (403, 404):
             raise
         return []
-    noted, failures = _read_history(os.fsdecode(shown.folder), job)
-    if shown.inherited:
-        noted = [NotedInput(n, x.text, b"", b"", []) for n, x in enumerate(shown.inherited, 1)]
-    for index, each in enumerate(inputs):
-        if each.state == "done" and failures.get(index):  # its files could not be delivered
-            inputs[index] = replace(each, state="failed", failure=failures[index])
-    return [_describe(each, noted) for each in inputs]
+    return [_describe(each) for each in name_inputs(job, shown, inputs)]
 
 
-def _read_history(folder: str, job: str) -> tuple[Sequence[NotedInput], dict[int, str]]:
-    short_id = common.shorten(job)
-    if locate_history(folder).exists():
-        with (
-            suppress(Problem),
-            closing(ProjectHistory(folder)) as history,
-        ):  # another user began the job
-            return load_notes(history, short_id).inputs, load_failures(history, short_id)
-    return (), {}
-
-
-def _describe(shown: InputShown, noted: Sequence[NotedInput]) -> dict[str, Any]:
-    known = noted[shown.index] if shown.index < len(noted) else None
+def _describe(shown: InputShown) -> dict[str, Any]:
     return {
-        "number": known.number if known else shown.index + 1,
-        "input": known.text.decode(errors="replace") if known else None,
+        "number": shown.number or shown.index + 1,
+        "input": shown.text,
         "state": shown.state,
         "seller": shown.seller,
         "exit_code": shown.exit_code,
