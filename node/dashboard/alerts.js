@@ -1,37 +1,32 @@
-// What the owner should know now, derived from what the page knows; each leads to where more is said.
+// What the owner should know now: the concerns of `econode status`, and what only the page notices.
 
 import { capabilityTitle } from "./capabilities.js";
-import { foreign, shortPeer, time } from "./dom.js";
+import { foreign, shortPeer, time, told } from "./dom.js";
 
 const CERTIFICATE_LAG_MAX = 64;
 const SETTLED_LAG_MS = 5000;
+/** For each kind of the node's concerns, the view that says more. */
+const CONCERN_VIEWS = { stopped: "consensus", alarm: "evidence", warning: "accounts", "no-partner": "invite", address: "invite",
+  "partners-offline": "network" };
 
 /** Alerts of `store`, the worst first: [{ bad, text, to }]; `text` is what an element may hold. */
 export function listAlerts(store) {
   const { status, members, stake } = store;
   const bad = (text, to) => ({ bad: true, text, to });
   const warn = (text, to) => ({ bad: false, text, to });
-  const found = status.alarms.map((text) => bad(text, "evidence"));
+  const found = status.concerns.map((concern) => describeConcern(store, concern));
   if (store.state !== "live" && store.state !== "connecting") {
     found.unshift(bad(`No updates: ${store.state}. This page may be out of date.`, "consensus"));
   }
-  for (const border of status.frozen_borders) {
-    found.push(bad(["The bridge to committee ", foreign(border),
-      " is frozen: that committee signed conflicting logs."], "evidence"));
-  }
   if (stake.conserved === false) found.push(bad("Credits are not conserved: the sum of all buckets is off.", "accounts"));
   const up = members.members.filter((member) => member.connected).length;
-  if (up < members.q) {
-    found.push(bad(`${up} of ${members.n} members are connected, a quorum needs ${members.q}: nothing is decided ` +
-      "as far as this node can see.", "consensus"));
-  } else if (up < members.n) {
+  if (up >= members.q && up < members.n) { // without a quorum, trading has stopped
     const down = members.members.filter((member) => !member.connected);
     found.push(warn(`Not linked: ${down.map((member) => shortPeer(member.peer_id)).join(", ")}.`, "consensus"));
   }
   if (status.roles.includes("observing")) {
     found.push(warn("This member only observes: it may have lost the record of some of its votes.", "consensus"));
   }
-  for (const text of status.warnings ?? []) found.push(warn(text, "accounts"));
   const lag = status.position - status.certified_position;
   if (lag > CERTIFICATE_LAG_MAX) {
     found.push(warn(`${lag} entries wait for a quorum's certificate.`, "consensus"));
@@ -47,5 +42,12 @@ export function listAlerts(store) {
     found.push(warn(`${shortPeer(item.offender)} committed an offence: ${item.kind.replaceAll("_", " ")}.`,
       `evidence/${item.id}`));
   }
-  return found;
+  return found.sort((a, b) => b.bad - a.bad);
+}
+
+function describeConcern(store, { kind, text, remedy }) {
+  const isStopped = kind === "stopped";
+  const to = CONCERN_VIEWS[kind] === "invite" && !store.may("owner") ? "network" : CONCERN_VIEWS[kind];
+  return { bad: kind === "alarm" || (isStopped && store.status.trading.code !== "catching-up"), to,
+    text: [isStopped ? "Trading has stopped: " : null, told(text), remedy ? "; " : null, remedy ? told(remedy) : null] };
 }

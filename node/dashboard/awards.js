@@ -1,6 +1,6 @@
 // Recent auctions, each with all bids and the reason for its award: this node's own purchases, and the ledger's tasks.
 
-import { account, credits, duration, foreign, h, link, percent, price, state, table, task, time, told } from "./dom.js";
+import { account, credits, duration, foreign, h, link, price, score, state, table, task, time, told } from "./dom.js";
 
 const KINDS = { command: "Command", function: "Functions", model: "Model", call: "Call" };
 
@@ -23,7 +23,7 @@ function directAuction({ time_ms, kind, name, job, unit, reason, bids, purchases
     !job && purchases > 1 ? `, ${credits(purchases)} times` : null], time_ms, winners, told(reason),
   table(`Prices in credits per ${unit}`, [
     ["bidder", (bid) => bidder(bid.peer_id, bid.won)], ["price", (bid) => price(bid.price), true],
-    ["reputation", (bid) => (bid.score_ppm === 0 ? "none" : percent(bid.score_ppm)), true],
+    ["record now", (bid) => bid.summary || null],
     ...(kind === "command" ? [["starts", describeStart]] : []),
   ], bids.filter((bid) => !bid.obstacle), "", (bid) => bid.peer_id),
   bids.filter((bid) => bid.obstacle).map((bid) => h("p", { class: "soft" }, "No bid of ", account(bid.peer_id), ": ", told(bid.obstacle))));
@@ -42,7 +42,7 @@ function taskAuction(store, { time_ms, fact }) {
     [h("b", {}, "Task"), " ", task(fact.task), capability ? [" of ", foreign(store.nameCapability(capability))] : null],
     time_ms, [fact.winner], `${explainTask(bids)}; it is paid ${credits(fact.price)}`, table("Bids", [
       ["bidder", (bid) => bidder(bid.bidder, bid.bidder === fact.winner)], ["credits", (bid) => credits(bid.price), true],
-      ["weight by reputation", (bid) => percent(bid.weight_ppm), true],
+      ["bid's weight", (bid) => score(bid.weight_ppm), true],
     ], bids, "", (bid) => bid.bidder));
 }
 

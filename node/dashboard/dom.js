@@ -3,7 +3,8 @@
 import { retitle } from "./capabilities.js";
 import { reveal, runsLeft } from "./text.js";
 
-const COLUMNS_ON_PHONE = 5;
+const COLUMNS_ON_PHONE = 3;
+const QUOTED_COMMAND = /`((?:econode |--)[^`]*)`/;
 const [ROWS_ON_PHONE, ROWS_ON_DESK] = [10, 100];
 const phone = matchMedia("(max-width: 40rem)");
 const pagesShown = new Map();
@@ -131,9 +132,11 @@ export function shortPeer(peer) {
   return names.chosen[peer] ?? `${names.heard[peer] ? `~${names.heard[peer]} ` : ""}…${peer.slice(-8)}`;
 }
 
-/** A text of the node, such as the reason of a failure, with names for its PeerIds and capabilities. */
+/** A text of the node, such as the reason of a failure, with names for its PeerIds and capabilities, and its commands as code. */
 export function told(text) {
-  return foreign(text && retitle(text).replace(/\b12D3KooW\w{44}\b/g, shortPeer));
+  if (!text) return foreign(text);
+  const parts = retitle(text).replace(/\b12D3KooW\w{44}\b/g, shortPeer).split(QUOTED_COMMAND);
+  return foreign(parts.map((part, index) => (index % 2 ? h("code", {}, part) : part)));
 }
 
 export function account(peer) {
@@ -164,6 +167,11 @@ export function cost(amount) {
 
 export function credits(amount) {
   return amount === null || amount === undefined ? null : amount.toLocaleString("en");
+}
+
+/** A number with its noun, as in "1 member" and "2 members". */
+export function counted(count, noun) {
+  return `${credits(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
 
 export function score(ppm) {

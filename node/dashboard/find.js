@@ -4,16 +4,18 @@ import { get } from "./api.js";
 import { credits, foreign, getNames, h, link, shortPeer } from "./dom.js";
 
 const LETTERS_MIN = 4;
+const JOBS_SEARCHED = 1000;
+const CLAIMED_NAME = /^~\S+ +(?=…|\.{3})/;
 const KINDS = /^(task|auction|account|entry|offence|variable|market of) +/i;
 const CUT = /^(…|\.{3})|(…|\.{3})$/g;
 
 /**
  * What `wanted` may mean: [[route, what to call it]]. Names are found as this page writes them, too:
- * "…EDbQ3n", "Task 3f9a01bc", "entry 1,234", "count 1".
+ * "…EDbQ3n", "~bob …EDbQ3n", "Task 3f9a01bc", "entry 1,234", "count 1".
  */
 export async function find(store, wanted) {
   const found = [];
-  const text = wanted.replace(KINDS, "").replace(CUT, "");
+  const text = wanted.replace(KINDS, "").replace(CLAIMED_NAME, "").replace(CUT, "");
   const number = /^\d[\d,]{0,19}$/.test(text) ? Number(text.replaceAll(",", "")) : null;
   if (number !== null && number <= store.status.position) {
     found.push([`entry/${number}`, `entry ${credits(number)}`]);
@@ -32,8 +34,8 @@ export async function find(store, wanted) {
       found.push([`market/${item.capability}`, ["market of ", foreign(store.nameCapability(item.capability))]]);
     }
   }
-  for (const job of (await get("/v1/jobs")).jobs) {
-    if (job.name === wanted || (text.length >= LETTERS_MIN && job.id.startsWith(text))) {
+  for (const job of (await get("/v1/jobs", { limit: JOBS_SEARCHED })).jobs) {
+    if (job.name.toLowerCase().includes(wanted.toLowerCase()) || (text.length >= LETTERS_MIN && job.id.startsWith(text))) {
       found.push([`job/${job.id}`, ["job ", foreign(job.name), ` ${job.id.slice(0, 8)}`]]);
     }
   }
@@ -60,5 +62,5 @@ export async function findView(store, text) {
   return [h("h1", {}, "Results for “", foreign(wanted), "”"), found.length
     ? h("ul", {}, found.map(([route, words]) => h("li", {}, link(route, words))))
     : h("p", {}, "Nothing in this committee. Search for the first four or more digits of an id, a PeerId or its end, a " +
-      "name, or the number of an entry.")];
+      "name, a part of a job's name, or the number of an entry.")];
 }

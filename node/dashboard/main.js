@@ -42,6 +42,14 @@ let drawing = 0;
 let isDrawing = false;
 let isStale = false;
 let showsExtras = false;
+let focusPath = [];
+
+// Following this link would change the address, which names the view.
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault();
+  content.focus();
+});
+document.addEventListener("focusin", (event) => { focusPath = event.composedPath(); });
 
 nav.addEventListener("click", (event) => {
   if (!event.target.matches("button")) return;
@@ -85,10 +93,23 @@ async function draw(entered = null) {
   isDrawing = false;
   if (isStale) queueMicrotask(draw);
   drawFrame(name);
-  if (!entered) return void morph(content, elements);
+  if (!entered) {
+    morph(content, elements);
+    return restoreFocus();
+  }
   content.replaceChildren(...elements);
   document.title = `${content.querySelector("h1").textContent} – Econode`;
-  if (entered === "walked") content.focus();
+  if (entered !== "walked") return;
+  content.focus({ preventScroll: true });
+  scrollTo(0, 0);
+}
+
+/** If a change has removed the focused control, focus the button that has replaced it, or else the region around it. */
+function restoreFocus() {
+  if (document.activeElement !== document.body || focusPath[0]?.isConnected !== false) return;
+  const around = focusPath.find((element) => element.isConnected);
+  const successor = around.matches(".actions") ? around.querySelector("button") : null;
+  (successor ?? around.closest("[tabindex]"))?.focus({ preventScroll: true });
 }
 
 function drawFrame(name) {

@@ -32,7 +32,7 @@ export function networkGraph({ status, peers, members: { members } }) {
     s("svg", { class: "peers", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "group", "aria-label": "Peers and connections" },
       lines, draw(inner, 13), draw(outer, 8)),
     key([["good", "connected"], ["bad", "a member that is not reached"], ["soft", "not connected"]]),
-    h("figcaption", {}, `${credits(inner.length)} members are the large dots. ${credits(up)} of `,
+    h("figcaption", {}, `${inner.length === 1 ? "The one member is the large dot" : `${credits(inner.length)} members are the large dots`}. ${credits(up)} of `,
       `${credits(peers.length)} connections of this node are up; the page Consensus lists them.`));
 }
 

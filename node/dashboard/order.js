@@ -13,6 +13,7 @@ const CHECKS = { exact: "others run it again, and must get the same bytes", judg
 /** The form, and the plan of what it says: any change of the form takes that back. */
 export function orderPanel(store) {
   const title = "Submit a task";
+  if (!store.may("trade")) return panel(title, h("p", { class: "soft" }, "This needs a token that may trade."));
   if (!store.capabilities.length) return panel(title, h("p", { class: "soft" }, "No agent offers anything now."));
   if (!listOrderable(store).length) {
     return panel(title, h("p", { class: "soft" }, "The machines offer nothing that this form can send. Run a command with ",

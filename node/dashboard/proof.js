@@ -1,7 +1,7 @@
 // A certificate to download, the command that checks it anywhere, and a check by this node.
 
 import { getBytes, post } from "./api.js";
-import { download, h, words } from "./dom.js";
+import { counted, download, h, words } from "./dom.js";
 import { reveal } from "./text.js";
 
 /**
@@ -35,7 +35,7 @@ export function proofPanel({ name, what, command, load, checked = true }) {
 
 function describe(answer) {
   const kinds = [...new Set(answer.facts.map((fact) => words(fact.kind)))];
-  return `Valid: entry ${answer.position}, ${answer.signers} of ${answer.members} members signed: ` +
+  return `Valid: entry ${answer.position}, ${answer.signers} of ${counted(answer.members, "member")} signed: ` +
     kinds.join(", ");
 }
 

@@ -4,7 +4,7 @@ import { actionButton } from "./actions.js";
 import { post } from "./api.js";
 import { BackgroundReader } from "./background.js";
 import { lineChart } from "./charts.js";
-import { account, credits, duration, foreign, h, link, panel, shortPeer, state, table, told } from "./dom.js";
+import { account, counted, credits, duration, foreign, h, link, panel, shortPeer, state, table, told } from "./dom.js";
 import { reveal } from "./text.js";
 
 const JOBS_SHOWN = 50;
@@ -47,7 +47,7 @@ export function ownQueue(store) {
 }
 
 function machineQueue(store, queue) {
-  const load = `${queue.free_cores} of ${queue.cores} cores free${queue.jobs.length ? "" : "; no jobs"}`;
+  const load = `${queue.free_cores} of ${counted(queue.cores, "core")} free${queue.jobs.length ? "" : "; no jobs"}`;
   const startedFirst = [...queue.jobs].sort((a, b) => !a.started - !b.started);
   const shown = startedFirst.slice(0, JOBS_SHOWN);
   const hidden = queue.omitted + queue.jobs.length - shown.length;
@@ -83,13 +83,18 @@ function describeCores({ cores, borrows, gpus }) {
 
 function describeState(job) {
   const counts = job.started + job.waiting > 1 ? `${credits(job.started)} started, ${credits(job.waiting)} waiting` : "";
-  return [state(job.state), " ", h("span", { class: "soft why" }, told([counts, job.waits].filter(Boolean).join("; ")))];
+  return [state(job.stopping ? "stopping" : job.state), " ", h("span", { class: "soft why" }, told([counts, job.waits].filter(Boolean).join("; ")))];
+}
+
+/** A token that may trade sees only its own jobs' commands. One that may operate sees all, but can cancel only its own. */
+function mayCancelOwn(store) {
+  return store.may("owner") || store.right === "trade";
 }
 
 function cancelButton(store, queue, job) {
   const isGuest = queue.peer === store.status.peer_id;
-  const mayCancel = isGuest ? store.may("operate") : isOwn(store, job) && store.may("trade");
-  if (!mayCancel || !job.command) return null;
+  const mayCancel = isGuest ? store.may("operate") : isOwn(store, job) && mayCancelOwn(store);
+  if (!mayCancel || !job.command || job.stopping) return null;
   const cancel = async () => {
     await post(isGuest ? `/v1/queue/${job.job}/cancel` : `/v1/jobs/${job.job}/cancel`, {});
     allReader.expire();

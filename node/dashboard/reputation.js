@@ -2,9 +2,10 @@
 
 import { get } from "./api.js";
 import { lineChart } from "./charts.js";
-import { account, credits, foreign, h, percent, shortPeer, state, table } from "./dom.js";
+import { account, credits, foreign, h, score, shortPeer, state, table } from "./dom.js";
 
 const VOUCHERS_SHOWN = 4;
+const RECORDS_SHOWN = 4;
 const FOR_TASKS = "tasks:";
 
 /** The response of /v1/standings, for all accounts or for one. */
@@ -21,7 +22,8 @@ export function reputationChart(store, standings) {
   ...standings.toReversed().map(({ peer_id, history }) => [peer_id, history])].filter(([, points]) => points.length);
   if (!series.length) return h("p", { class: "soft" }, "New: no work has been rated so far.");
   const name = (key) => (key.startsWith(FOR_TASKS) ? `${shortPeer(key.slice(FOR_TASKS.length))} for tasks` : shortPeer(key));
-  return lineChart("Score", new Map(series), percent, { name, now_ms: Date.now(), top: 1e6 });
+  return [lineChart("Score", new Map(series), score, { name, now_ms: Date.now(), top: 1e6 }),
+    h("p", { class: "soft" }, "A score weighs a seller's bids. It starts at 0, and grows towards 1 with good, paid work.")];
 }
 
 /** Standings know only the tasks of the network's first committee. */
@@ -30,9 +32,14 @@ function hasDoneTasks(store, standing) {
 }
 
 export function describeScore(standing) {
-  const scores = [percent(standing.score_ppm), standing.task_score_ppm === null ? null : `${percent(standing.task_score_ppm)} for tasks`];
-  return [standing.new ? state("new") : scores.filter(Boolean).join(", "),
+  return [standing.new ? state("new") : standing.summary,
     ["banned", "avoided"].filter((mark) => standing[mark]).flatMap((mark) => [" ", state(mark)])];
+}
+
+/** The best records, a line for each. */
+export function recordList(standings) {
+  return h("ul", { class: "plain records" }, standings.filter((each) => !each.new).slice(0, RECORDS_SHOWN)
+    .map((each) => h("li", {}, account(each.peer_id), ": ", describeScore(each))));
 }
 
 export function standingTable(standings) {

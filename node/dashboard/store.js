@@ -13,7 +13,7 @@ const PAGE_ITEMS = 100;
 const REFRESH_MS = 1000;
 const POLL_MS = 5000;
 const FRESH_MS = 1500;
-const RIGHTS = ["read", "trade", "operate", "owner"];
+const RIGHTS = ["read", "models", "trade", "operate", "owner"];
 
 /** `get` for what needs the whole log. A light node refuses that, and the page shows `none`. */
 function getWhole(path, query, none) {
@@ -89,12 +89,18 @@ export class Store extends EventTarget {
   at(committee) {
     if (committee === this.committee) return this;
     const id = this.committees.find((item) => [item.name, item.id].includes(committee))?.id;
-    return { committee, status: { ...this.status, committee: id }, nameCapability: (each) => this.nameCapability(each) };
+    return { committee, status: { ...this.status, committee: id }, may: (right) => this.may(right),
+      nameCapability: (each) => this.nameCapability(each) };
   }
 
   /** Whether the page's token has this right. That only chooses the buttons to show: the node checks each request. */
   may(right) {
     return RIGHTS.indexOf(this.right) >= RIGHTS.indexOf(right);
+  }
+
+  /** Whether the page's token may cancel a job and read its logs. Other tokens than the owner's reach only their own. */
+  mayActOn(job) {
+    return this.may("owner") || (this.may("trade") && !job.foreign);
   }
 
   /** "live", or why there is no news. */

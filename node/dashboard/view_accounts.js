@@ -5,9 +5,11 @@ import { lineChart } from "./charts.js";
 import { account, credits, download, entry, figures, foreign, foreignList, getNames, h, link, panel,
   shortPeer, state, table, time, wide, words } from "./dom.js";
 import { about } from "./facts.js";
+import { holdingTable } from "./holdings.js";
 import { attempt } from "./actions.js";
 import { entryProof } from "./proof.js";
 import { describeScore, opinionTable, readStandings, reputationChart, standingTable } from "./reputation.js";
+import { explain } from "./terms.js";
 
 const PAGE = 20;
 const short = { name: shortPeer };
@@ -20,22 +22,27 @@ export async function accounts(store) {
   const shown = store.stake.accounts.filter((row) => row.free || row.bonded || row.locked || row.escrow || known.has(row.peer_id));
   const bonds = new Map([...store.stakes()].filter(([, points]) => points.some(([, bonded]) => bonded)));
   const banned = new Set(store.reputation.scores.filter((item) => item.banned).map((item) => item.peer_id));
+  const explainAccount = ({ peer_id, bonded }) => {
+    if (isOwnInvitation(store, peer_id)) return "your open invitation";
+    return known.has(peer_id) || bonded || count > standings.length ? null : "no node is known: it may be an open invitation";
+  };
   return [h("h1", {}, "Accounts"), h("div", { class: "grid" },
     panel("Reputation", reputationChart(store, standings)),
-    panel("Bonded stake", lineChart("Bonded credits", bonds, whole, short)),
+    panel("Bonds", lineChart("Bonded credits", bonds, whole, short)),
     wide("Records", standingTable(standings),
       count > standings.length ? h("p", { class: "soft" }, `These are the best of ${credits(count)}.`) : null),
     wide("Credits", table(`After entry ${store.stake.position}`, [
       ["account", (row) => account(row.peer_id)],
-      ["free", (row) => credits(row.free), true], ["bonded", (row) => credits(row.bonded), true],
-      ["locked", (row) => credits(row.locked), true], ["escrow", (row) => credits(row.escrow), true],
-      ["", (row) => (banned.has(row.peer_id) ? state("banned") : null)],
-    ], shown, "nobody has credits", (row) => row.peer_id)),
+      ["free", (row) => credits(row.free), true], ["bond", (row) => credits(row.bonded), true],
+      ["deposits", (row) => credits(row.locked), true], ["escrow", (row) => credits(row.escrow), true],
+      ["", (row) => (banned.has(row.peer_id) ? state("banned") : explainAccount(row))],
+    ], shown, "nobody has credits", (row) => row.peer_id),
+    explain("bond", "deposits", "escrow")),
     wide("All credits", figures([["minted", credits(store.stake.minted)],
       ["treasury", credits(store.stake.treasury)], ["burned", credits(store.stake.burned)],
       ["in other committees", credits(store.stake.transit)],
       ["conserved", store.stake.conserved === null ? "not checked"
-        : store.stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")]])))];
+        : store.stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")]]), explain("conserved")))];
 }
 
 export async function accountDetail(store, peer, cursor = "") {
@@ -52,15 +59,18 @@ export async function accountDetail(store, peer, cursor = "") {
   const proven = facts.facts.find((row) => row.certified !== null);
   return [h("h1", {}, "Account ", h("code", {}, shortPeer(peer))), h("div", { class: "grid" },
     panel("Credits", h("p", { class: "id" }, peer), figures([
-      ["free", credits(found?.free)], ["bonded", credits(found?.bonded)],
-      ["locked", credits(found?.locked)], ["escrow", credits(found?.escrow)],
+      ["free", credits(found?.free)], ["bond", credits(found?.bonded)],
+      ["deposits", credits(found?.locked)], ["escrow", credits(found?.escrow)],
       ["reputation", describeScore({ ...standings[0], banned: rating?.banned ?? standings[0].banned })],
       ["member of", committees.length ? foreignList(committees.map((item) => item.name)) : "no committee"],
-    ].filter(([name, value]) => name || value)), unbondings(found), nameForm(store, peer)),
+    ].filter(([name, value]) => name || value)), unbondings(found),
+    isOwnInvitation(store, peer) ? h("p", {}, "This account holds the gift of your open invitation.") : null,
+    peer === store.status.peer_id ? holdingTable(store.status.own.holdings) : null,
+    store.may("owner") ? nameForm(store, peer) : null),
     proven ? entryProof(store, proven.position, "A file that proves the newest certified entry about this account " +
       `(${words(proven.fact.kind)}, entry ${proven.position}); older ones are listed below.`)
       : panel("Proof", h("p", { class: "soft" }, "No fact about it is certified yet.")),
-    panel("Bonded stake", lineChart("Bonded credits", store.stakes(peer), whole, short)),
+    panel("Bond", lineChart("Bonded credits", store.stakes(peer), whole, short)),
     panel("Reputation", reputationChart(store, standings)),
     wide("Who vouches for it", opinionTable(standings[0])),
     held.cells.length ? wide("Cells", table("Named values, replicated to all members", [
@@ -77,6 +87,10 @@ export async function accountDetail(store, peer, cursor = "") {
       h("button", { type: "button",
         onclick: () => download(`${peer.slice(-6)}.stake.json`, JSON.stringify(facts, null, 2)) },
       "Download these facts with Merkle paths"))))];
+}
+
+function isOwnInvitation(store, peer) {
+  return store.status.own.holdings.some((holding) => holding.kind === "invitation" && holding.peer_id === peer);
 }
 
 /** An empty field removes the name. */

@@ -16,14 +16,8 @@ export async function calls() {
         ["under way", (row) => credits(row.under_way), true],
       ], tabs, "none: the first call opens one", (row) => `${row.role}/${row.peer}`)),
       wide("Sellers", table("Those that this node has asked", [
-        ["name", (row) => foreign(capabilityTitle(row.name))], ["seller", (row) => account(row.peer)], ["price", price],
+        ["name", (row) => foreign(capabilityTitle(row.name))], ["seller", (row) => account(row.peer)], ["price", (row) => row.price || null],
         ["first byte", (row) => (row.first_byte_ms ? `${row.first_byte_ms.toFixed(0)} ms` : null), true],
         ["note", (row) => foreign(row.note)],
       ], sellers, "none yet", (row) => `${row.name}/${row.peer}`)))];
-}
-
-function price({ rates }) {
-  if (!rates) return null;
-  if (rates.per_call) return `${rates.per_call} a call`;
-  return `${credits(rates.per_million_inputs)} in, ${credits(rates.per_million_outputs)} out per million`;
 }

@@ -2,6 +2,7 @@
 
 import { lineChart } from "./charts.js";
 import { account, credits, duration, figures, h, panel, state, table, time, wide } from "./dom.js";
+import { explain } from "./terms.js";
 
 export function consensus(store) {
   const { status } = store;
@@ -16,13 +17,13 @@ export function consensus(store) {
       ["agreed time", time(status.agreed_time_ms)],
       ["memory", `${Math.round(status.rss_bytes / 2 ** 20)} MiB`],
       ["up", duration(Math.round(status.uptime_s) * 1000)], ["version", status.version],
-    ])),
+    ]), explain("view", "epoch")),
     panel("Members", table(`Epoch ${store.members.epoch}: any ${store.members.q} of ${store.members.n} decide`, [
       ["member", (row) => account(row.peer_id)],
       ["", (row) => [row.peer_id === status.primary ? state("primary") : null, " ",
         row.peer_id === status.peer_id ? state("this node") : null]],
       ["connection", (row) => (row.connected ? "up" : h("span", { class: "bad" }, "down"))],
-      ["bonded", (row) => credits(row.bonded), true],
+      ["bond", (row) => credits(row.bonded), true],
     ], store.members.members, "none", (row) => row.peer_id)),
     panel("Time between entries", lineChart("Milliseconds of agreed time between entries",
       new Map([["gap", of("gap_ms")]]), (value) => duration(Math.round(value)))),

@@ -5,19 +5,21 @@ import { get, post } from "./api.js";
 import { BackgroundReader } from "./background.js";
 import { capabilityTitle } from "./capabilities.js";
 import { key, lineChart } from "./charts.js";
-import { account, cost, credits, duration, figures, foreign, h, lines, link, panel, s, state, table, task, time, told } from "./dom.js";
+import { account, cost, counted, credits, duration, figures, foreign, h, lines, link, panel, s, state, table, task, time, told } from "./dom.js";
 import { allQueues, priceCharts } from "./queues.js";
 import { reveal } from "./text.js";
 
 const PAGE = 50;
 const TASKS_DRAWN = 1000;
 const [LANE_WIDTH, ROW_HEIGHT, ROWS_MAX, LANES_MAX] = [1000, 10, 12, 40];
-const OWN = "own machine";
-const KINDS = { open: "busy", settled: "good", failed: "bad", cancelled: "soft" };
+const OWN = "this machine";
+export const RESUME_ADVICE = "Repeat its `econode exec` line with `--resume`, which runs only the failed inputs.";
+const KINDS = { open: "busy", settled: "good", failed: "bad", cancelled: "soft", mixed: "warn" };
 const MACHINES_NAMED = 3;
 const [MIB, GIB] = [2 ** 20, 2 ** 30];
 const usageReader = new BackgroundReader();
 const logReader = new BackgroundReader();
+const failureReader = new BackgroundReader();
 
 export async function jobs(store, cursor = "") {
   const page = await get("/v1/jobs", { limit: PAGE, cursor: cursor || null });
@@ -31,7 +33,7 @@ export function jobTable(store, rows) {
     ["job", (row) => h("a", { href: `#/job/${row.id}` }, foreign(jobTitle(row)))],
     ["state", (row) => [jobState(row), " ", why(row)]], ["on", nameMachines], ["done", progress], ["time left", timeLeft],
     ["paid", jobCost, true], ["begun", (row) => time(row.created_ms)],
-    ["", (row) => h("span", { class: "row-actions" }, row.command ? link(`job/${row.id}`, "log") : null, cancelButton(store, row, "Cancel"))],
+    ["", (row) => h("span", { class: "row-actions" }, row.command && store.mayActOn(row) ? link(`job/${row.id}`, "log") : null, cancelButton(store, row, "Cancel"))],
   ], rows, "None yet. Each econode exec, Executor, map and graph is a job.", (row) => row.id);
 }
 
@@ -50,13 +52,17 @@ function jobTitle({ name, id }) {
   return capabilityTitle(name) || id.slice(0, 8);
 }
 
-function nameMachines({ command, machines }) {
-  const sellers = command ? [command.seller] : machines.map((machine) => machine.seller);
+export function isSweep({ kind, command, total }) {
+  return kind === "exec" && !command && total > 1;
+}
+
+function nameMachines({ ran_on: sellers }) {
   if (sellers.length > MACHINES_NAMED) return `${sellers.length} machines`;
   return sellers.length ? sellers.map((seller, index) => [index ? ", " : "", account(seller) ?? OWN]) : null;
 }
 
-function why({ command, failed, reason, state: now, waits }) {
+function why({ command, failed, reason, redone_by, state: now, waits }) {
+  if (redone_by) return h("span", { class: "soft why" }, "redone by ", link(`job/${redone_by}`, redone_by.slice(0, 12)));
   if (waits && !command) return h("span", { class: "warn why" }, told(waits));
   if ((!failed && now !== "failed") || (command && now === "cancelled")) return null;
   return h("span", { class: "bad why" }, failed && !command ? `${credits(failed)} failed${reason ? ": " : ""}` : null, told(reason));
@@ -76,50 +82,74 @@ function timeLeft({ command, state: now, left_ms, waits }) {
   return left_ms === null ? "not known yet" : `about ${duration(Math.max(left_ms, 10_000))}`;
 }
 
-export async function jobDetail(store, id) {
+/** The address may name the index of a failed input, whose log is then shown. */
+export async function jobDetail(store, id, index = "") {
   const job = await get(`/v1/jobs/${id}`);
   const skipped = Math.max(0, job.tasks - TASKS_DRAWN);
   const { tasks } = await get(`/v1/jobs/${job.id}/tasks`, { limit: TASKS_DRAWN, cursor: skipped });
   const failed = tasks.filter((each) => each.state === "failed").reverse();
-  const bars = [...tasks, ...job.machines.flatMap(listSpans)];
+  const machines = job.machines.filter(({ seller }) => job.command || job.ran_on.includes(seller));
+  const bars = [...tasks, ...machines.flatMap((machine) => listSpans(job, machine))];
   return [h("h1", {}, "Job ", foreign(jobTitle(job))),
     panel("Progress", figures([
       ["state", jobState(job)],
       ...(job.command ? [["on", account(job.command.seller)], ["exit code", job.command.exit_code]]
-        : [["done", progress(job)], ["failed", credits(job.failed)], ["time left", timeLeft(job)], ["tasks", credits(job.tasks)]]),
+        : [["on", nameMachines(job)], ["done", progress(job)], ["failed", credits(job.failed)], ["time left", timeLeft(job)], ["tasks", credits(job.tasks)]]),
       ["paid", jobCost(job)], ["held", credits(job.held)], ["budget", credits(job.budget)], ["begun", time(job.created_ms)],
     ]), job.reason ? h("p", { class: "bad" }, "The last failure: ", told(job.reason)) : null,
     job.waits ? h("p", { class: "warn" }, "It does not get on: ", told(job.waits)) : null,
+    job.unfetched ? h("p", {}, "To fetch the results: ", h("code", {}, `econode job fetch ${job.id.slice(0, 12)}`)) : null,
     job.notes.map((note) => h("p", { class: "soft" }, told(note))),
     h("p", { class: "actions", "data-key": "cancel" }, cancelButton(store, job, "Cancel the job"))),
     ...(job.command ? [panel("Log", commandLog(store, job)), ...usageCharts(store, job)] : []),
+    ...(isSweep(job) && job.failed ? [panel("Failed inputs", ...failedInputs(store, job, index))] : []),
     panel("Timeline", bars.length ? timeline(bars, job.open_tasks ? Date.now() : 0) : h("p", { class: "soft" }, "nothing yet"),
       skipped ? h("p", { class: "soft" }, `The newest ${credits(tasks.length)} of ${credits(job.tasks)} tasks.`) : null),
-    ...(job.machines.length && !job.command ? [panel("Machines", table("Direct calls, by machine", [
+    ...(machines.length && !job.command ? [panel("Machines", table("Direct calls, by machine", [
       ["machine", (row) => account(row.seller) ?? OWN], ["calls", (row) => credits(row.calls), true],
       ["run time", (row) => duration(row.run_ms), true], ["paid", (row) => cost(row.paid), true],
-    ], job.machines, "none", (row) => row.seller ?? OWN))] : []),
+    ], machines, "none", (row) => row.seller ?? OWN))] : []),
     ...(failed.length ? [panel("Failed tasks", table("Each task's page says why", [
       ["task", (row) => task(row.id)], ["inputs", (row) => credits(row.items), true],
       ["seller", (row) => account(row.seller)], ["paid", (row) => credits(row.paid), true],
     ], failed, "none", (row) => row.id))] : [])];
 }
 
-function commandLog(store, job) {
-  if (!store.may("trade")) return h("p", { class: "soft" }, "A read-only token cannot read a command's output.");
-  const { response: log, error } = logReader.read(`/v1/jobs/${job.id}/log`);
+function failedInputs(store, job, chosen) {
+  if (!store.mayActOn(job)) return [h("p", { class: "soft" }, "This token cannot read the job's inputs.")];
+  const { response, error } = failureReader.read(`/v1/jobs/${job.id}/sweep?failed=true`);
+  if (!response) return [h("p", { class: "soft" }, error ? told(error.message) : "Reading the inputs…")];
+  const name = (input) => foreign(input.text) ?? `at index ${input.index}`;
+  const logLink = (input) => (job.detached ? link(`job/${job.id}/${input.index}`, "log") : null);
+  const opened = job.detached ? response.inputs.find((input) => String(input.index) === chosen) : null;
+  const unlisted = job.failed - response.inputs.length;
+  return [opened ? h("div", {}, h("p", {}, "The log of the input ", name(opened), ":"), commandLog(store, job, opened)) : null,
+    table("Failed inputs", [
+      ["input", name], ["on", (input) => account(input.seller) ?? OWN], ["exit code", (input) => input.exit_code, true],
+      ["failure", (input) => (input.failure ? [input.is_machines_failure ? "the machine's: " : null, told(input.failure)] : null)],
+      ["", logLink],
+    ], response.inputs, "None of them has run.", (input) => `input ${input.index}`),
+    unlisted > 0 ? h("p", { class: "soft" }, `And ${credits(unlisted)} more: `, h("code", {}, `econode job show ${job.id.slice(0, 12)}`)) : null,
+    job.detached ? null : h("p", { class: "soft" }, "Their output went to the terminal that ran the sweep."),
+    h("p", {}, job.redone_by ? why(job) : told(RESUME_ADVICE))];
+}
+
+/** The log of a single command, or of one `input` of a sweep. */
+function commandLog(store, job, input = null) {
+  if (!store.mayActOn(job)) return h("p", { class: "soft" }, "This token cannot read the command's output.");
+  const { response: log, error } = logReader.read(`/v1/jobs/${job.id}/log${input ? `?index=${input.index}` : ""}`);
   if (job.state === "running") store.refreshSoon();
   const withoutText = job.state === "running" ? "No output so far." : "No output.";
   // A carriage return begins its line again, as progress bars expect.
   const text = log?.text.split("\n").map((line) => line.split("\r").findLast(Boolean) ?? "").join("\n");
   return [text ? h("pre", { class: "command log", tabindex: 0, role: "region", "aria-label": "Log" }, h("div", {}, lines(text))) : null,
     log && !text ? h("p", { class: "soft" }, told(log.phase || withoutText)) : null,
-    error ? h("p", { class: "warn" }, "The log cannot be fetched from ", account(job.command.seller), ": ", told(error.message)) : null,
+    error ? h("p", { class: "warn" }, "The log cannot be fetched from ", account((input ?? job.command).seller), ": ", told(error.message)) : null,
     log || error ? null : h("p", { class: "soft" }, "Asking the machine…")];
 }
 
 function usageCharts(store, job) {
-  if (!store.may("trade")) return [];
+  if (!store.mayActOn(job)) return [];
   const { response: usage, error } = usageReader.read(`/v1/jobs/${job.id}/usage`);
   const obstacle = error?.message || usage?.obstacle;
   if (obstacle) return [panel("CPU and memory", h("p", { class: "soft" }, "Unknown: ", told(obstacle)))];
@@ -139,12 +169,20 @@ function memorySize(bytes) {
 }
 
 /** The times at which a machine ran calls without a task, in the shape of tasks. */
-function listSpans({ seller, spans }) {
-  return spans.map(([began_ms, ended_ms]) => ({ seller: seller ?? OWN, opened_ms: began_ms, ended_ms, state: "settled", items: 0 }));
+function listSpans(job, { seller, spans }) {
+  return spans.map(([opened_ms, ended_ms]) => ({ seller: seller ?? OWN, opened_ms, ended_ms, state: spanState(job), items: 0 }));
+}
+
+/** A span merges many calls, so it has the outcome of its whole job. */
+function spanState({ state: now, done, failed }) {
+  if (now === "running") return "open";
+  if (now === "cancelled") return now;
+  if (!failed) return "settled";
+  return done ? "mixed" : "failed";
 }
 
 function cancelButton(store, job, label) {
-  if (!store.may("trade") || !["running", "stopped"].includes(job.state)) return null;
+  if (!store.mayActOn(job) || !["running", "stopped"].includes(job.state)) return null;
   const cancel = async () => {
     await post(`/v1/jobs/${job.id}/cancel`, {});
     await store.refresh();
@@ -167,7 +205,7 @@ function timeline(tasks, now_ms) {
   return h("figure", {}, h("div", { class: "lanes" },
     busiest.map(([seller, bars]) => [seller === OWN ? h("span", {}, OWN) : account(seller) ?? h("span", { class: "soft" }, "no seller"), lane(bars)]),
     h("div", { class: "axis" }, h("span", {}, time(start)), h("span", {}, `${duration(end - start)} later`))),
-  key([["good", "done"], ["busy", "running, or being checked"], ["faint", "waiting"], ["bad", "failed"], ["soft", "cancelled"]]),
+  key([["good", "done"], ["busy", "running, or being checked"], ["faint", "waiting"], ["bad", "failed"], ["warn", "partly failed"], ["soft", "cancelled"]]),
   lanes.size > LANES_MAX ? h("figcaption", {}, `The busiest ${LANES_MAX} of ${lanes.size} sellers.`) : null);
 }
 
@@ -180,11 +218,11 @@ function lane(bars) {
     ends[row] = bar.to;
     const kind = bar.state === "open" && !bar.seller ? "faint" : KINDS[bar.state];
     return s("rect", { class: kind, x: bar.from, y: row * ROW_HEIGHT, width: Math.max(2, bar.to - bar.from),
-      height: ROW_HEIGHT - 1 }, s("title", {}, bar.id ? `task ${bar.id.slice(0, 8)}: ${credits(bar.items)} inputs, ${bar.state}` : "direct calls"));
+      height: ROW_HEIGHT - 1 }, s("title", {}, bar.id ? `task ${bar.id.slice(0, 8)}: ${counted(bar.items, "input")}, ${bar.state}` : "direct calls"));
   });
   const items = bars.reduce((sum, bar) => sum + bar.items, 0);
   const tasks = bars.filter((bar) => bar.id).length;
   const height = ends.length * ROW_HEIGHT;
   return s("svg", { class: "lane", viewBox: `0 0 ${LANE_WIDTH} ${height}`, preserveAspectRatio: "none", role: "img",
-    style: `height: ${height}px`, "aria-label": tasks ? `${credits(items)} inputs in ${credits(tasks)} tasks` : "direct calls" }, drawn);
+    style: `height: ${height}px`, "aria-label": tasks ? `${counted(items, "input")} in ${counted(tasks, "task")}` : "direct calls" }, drawn);
 }

@@ -3,10 +3,11 @@
 import { lastGossiped, lastOrdered } from "./agreement.js";
 import { get } from "./api.js";
 import { auctionList } from "./awards.js";
-import { credits, entry, figures, foreign, h, link, panel, shortPeer, state, table, time, wide, words } from "./dom.js";
+import { counted, credits, entry, figures, foreign, h, link, panel, shortPeer, state, table, time, wide, words } from "./dom.js";
 import { about, describeMove, factTable } from "./facts.js";
 import { networkGraph } from "./network.js";
 import { entryProof } from "./proof.js";
+import { explain } from "./terms.js";
 import { taskFlow } from "./view_tasks.js";
 
 const FACTS_SHOWN = 15;
@@ -30,7 +31,7 @@ export async function network(store) {
       ["view", status.view], ["credits minted", credits(stake.minted)],
       ["conserved", stake.conserved === null ? "not checked"
         : stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")],
-    ])), panel("Committees", table("Committees", [
+    ]), explain("survives", "epoch", "view", "conserved")), panel("Committees", table("Committees", [
       ["committee", (item) => [foreign(item.name), item.state === "standing" ? null : [" ", state(item.state)]]],
       ["members", (item) => item.members.length, true], ["workers", (item) => credits(item.workers), true],
       ["waiting", (item) => credits(item.waiting), true], ["your credits", (item) => credits(item.own_credits), true],
@@ -39,7 +40,7 @@ export async function network(store) {
     wide("Recent auctions", auctionList(store, awards, AUCTIONS_SHOWN)),
     Object.values(store.taskCounts).some(Boolean) ? wide("Tasks", taskFlow(store)) : null,
     wide("Recent activity", factTable("Newest facts of the committee's log",
-      store.recent.slice(0, FACTS_SHOWN), store, `${members.n} members wait for work`)))];
+      store.recent.slice(0, FACTS_SHOWN), store, `nothing yet from its ${counted(members.n, "member")}`)))];
 }
 
 /** One entry of the log: all its facts, and their proof. */

@@ -5,11 +5,12 @@ import { get } from "./api.js";
 import { auctionList } from "./awards.js";
 import { capabilityTitle } from "./capabilities.js";
 import { key } from "./charts.js";
-import { account, cost, credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
+import { account, cost, counted, credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
+import { holdingTable } from "./holdings.js";
 import { machinesPanel } from "./machines.js";
 import { ownQueue } from "./queues.js";
-import { readStandings, reputationChart } from "./reputation.js";
-import { jobTable } from "./view_jobs.js";
+import { readStandings, recordList, reputationChart } from "./reputation.js";
+import { jobTable, RESUME_ADVICE, isSweep } from "./view_jobs.js";
 
 const HOUR_MS = 3_600_000;
 const HOURS = 24;
@@ -19,9 +20,9 @@ const YEAR_MS = 365 * 24 * HOUR_MS;
 const BARS = [["good", "earned"], ["busy", "spent"], ["bad", "fined"]];
 
 export async function overview(store) {
-  const [own, { jobs }, { polls }, { uses, next }, { awards }, { standings }] = await Promise.all([get("/v1/overview"),
+  const [own, { jobs }, { polls }, { uses, next }, { awards }, { standings }, { jobs: unfetched }] = await Promise.all([get("/v1/overview"),
     get("/v1/jobs", { limit: JOBS_READ }), get("/v1/polls"), get("/v1/usage", { limit: USES_SHOWN }),
-    get("/v1/awards", { limit: 1 }), readStandings()]);
+    get("/v1/awards", { limit: 1 }), readStandings(), get("/v1/jobs", { unfetched: true, limit: JOBS_SHOWN + 1 })]);
   if (own.counting) store.refreshSoon();
   const me = store.status.peer_id;
   const guests = ownQueue(store);
@@ -29,17 +30,18 @@ export async function overview(store) {
   return [h("h1", {}, "Overview"),
     h("p", { class: "soft" }, "This node is ", link(`account/${me}`, getNames().chosen[me] ?? "not named yet"),
       ", in the network ", foreign(store.status.network), "."),
-    h("div", { class: "grid" }, wide("Attention", concerns(store, own, jobs, polls)),
+    h("div", { class: "grid" }, wide("Attention", concerns(store, own, jobs, unfetched, polls)),
       machinesPanel(store),
       guests ? wide("Guests' jobs", guests) : null,
       wide("Your jobs", jobTable(store, shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null),
       panel("Latest auction", auctionList(store, awards, 1), h("p", {}, link("market", "prices and earlier auctions"))),
-      panel("Reputation", reputationChart(store, standings), h("p", {}, link("accounts", "records, and who vouches for whom"))),
+      panel("Reputation", recordList(standings), reputationChart(store, standings), h("p", {}, link("accounts", "records, and who vouches for whom"))),
       panel("Credits", money(own)), panel("What you sell", selling(own, store.status)),
+      own.holdings.length ? wide("Credits that are not free", holdingTable(own.holdings)) : null,
       wide("Who ran what", usage(uses, next)))];
 }
 
-function concerns(store, own, jobs, polls) {
+function concerns(store, own, jobs, unfetched, polls) {
   const item = (kind, title, text, to, words) => h("li", { class: kind }, h("b", {}, title), " ", h("span", {}, text), " ",
     link(to, words));
   const about = ({ committee, task }) => `task/${task.id}/${encodeURIComponent(committee)}`;
@@ -52,13 +54,17 @@ function concerns(store, own, jobs, polls) {
   const recent = (isWanted) => jobs.filter((job) => job.changed_ms > Date.now() - HOURS * HOUR_MS && isWanted(job))
     .slice(0, JOBS_SHOWN);
   const isLeft = (job) => job.state === "stopped" && job.kind === "executor" && job === jobs.find((each) => each.name === job.name);
+  const fetchLine = (argument) => h("code", {}, `econode job fetch ${argument}`);
   const items = [...alerts,
+    ...unfetched.slice(0, JOBS_SHOWN).map((job) => item("warn", "Results are unfetched:",
+      [foreign(job.name), `, ${job.state}. To fetch them: `, fetchLine(job.id.slice(0, 12))], `job/${job.id}`, "see the job")),
+    ...(unfetched.length > JOBS_SHOWN ? [item("warn", "And more:", ["to fetch all: ", fetchLine("--all")], "jobs", "list them")] : []),
     ...recent((job) => job.waits && (job.chain === "paused" || job.done + job.failed > 0 || !["queued", "preparing"].includes(job.run_state))).map((job) => item("warn", "A job does not get on:", [foreign(job.name), ", ", told(job.waits)],
       `job/${job.id}`, "see the job")),
     ...recent(isLeft).map((job) => item("warn", "A job has stopped:", [foreign(job.name),
       `, whose program ended with ${credits(job.done)} of ${credits(job.total)} results.`], `job/${job.id}`, "see the job")),
     ...own.answers.map((each) => item("warn", "Your answer is awaited:", ["a result of ", foreign(capabilityTitle(each.task.capability)),
-      ` costs ${credits(each.task.price)}, and nobody else checks it.`], about(each), "pay or reject it")),
+      ` costs ${credits(each.task.price)}, and nobody else checks it.`], about(each), store.may("trade") ? "pay or reject it" : "details")),
     ...rest(own.awaiting, own.answers, "warn", "wait for your answer", "delivered"),
     ...polls.filter((poll) => poll.state === "open" && poll.own_weight && !poll.ballot).map((poll) =>
       item("warn", "A poll waits for your vote:", [foreign(poll.question), ` It ends in ${duration(Math.max(0, poll.ends_ms - Date.now()))}: `,
@@ -66,7 +72,7 @@ function concerns(store, own, jobs, polls) {
     ...failures.map((each) => item("bad", `A task failed at ${time(each.task.ended_ms)}:`,
       [foreign(capabilityTitle(each.task.capability)), ", ", told(each.task.reason)], about(each), "details")),
     ...rest(own.failed, failures, "bad", "failed within the last day", "failed"),
-    ...recent((job) => job.failed && job.state !== "cancelled" && !wasWatched(job))
+    ...recent((job) => job.failed && job.state !== "cancelled" && !job.redone_by && !wasWatched(job))
       .filter((job) => !failures.some(({ task }) => job.reason && task.reason.startsWith(job.reason)))
       .map((job) => item("bad", ...describeFailure(job), `job/${job.id}`, "details"))];
   return items.length ? h("ul", { class: "plain concerns" }, items) : h("p", { class: "good" }, "Nothing needs your attention.");
@@ -78,10 +84,11 @@ function wasWatched({ kind, total, detached, foreign: isOthers }) {
 }
 
 /** The title and the text of the concern about a job with failures. */
-function describeFailure({ kind, total, failed, name, reason }) {
+function describeFailure(job) {
+  const { kind, total, failed, name, reason } = job;
   if (kind === "exec" && total === 1) return ["A command failed:", [foreign(name), reason ? [", ", told(reason)] : null]];
   return ["Inputs failed:", [`${credits(failed)} in the job `, foreign(name),
-    reason ? [". The last: ", told(reason)] : ". The program that ran it was told why."]];
+    isSweep(job) ? [". ", told(RESUME_ADVICE)] : reason ? [". The last: ", told(reason)] : ". The program that ran it was told why."]];
 }
 
 function money(own) {
@@ -95,8 +102,8 @@ function money(own) {
     ["spent today", credits(sum("spent", today))],
     ...(sum("fined", today) ? [["fined today", h("span", { class: "bad" }, credits(sum("fined", today)))]] : [])]),
   explainToday((name) => sum(name, today)),
-  hours(sum), h("p", { class: "soft" }, `Besides, ${credits(own.bonded)} are your deposit, and ${credits(own.held)} are set aside for work. `,
-    unclaimed.earned ? `Of your earnings, ${credits(unclaimed.earned)} are still to be paid out. ` : null,
+  hours(sum), h("p", { class: "soft" },
+    unclaimed.earned ? `Your earnings include ${counted(unclaimed.earned, "credit")} still to be paid out. ` : null,
     week.length ? `In seven days: ${week.map((name) => `${credits(sum(name, 0))} ${name}`).join(", ")}. ` : null,
     "How long credits last assumes that each day costs what the last 24 hours did."),
   own.counting ? h("p", { class: "warn" }, "The node is still counting, so these sums are too low.") : null,
@@ -146,7 +153,7 @@ function selling(own, { own: trade, sharing }) {
   }
   return [table("Offers", [
     ["offer", (row) => foreign(row.name)], ["tasks now", (row) => credits(row.tasks), true],
-    ["workers busy", (row) => `${Math.min(row.runs, row.workers)} of ${row.workers}`, true],
+    ["workers busy", (row) => `${row.busy} of ${row.workers}`, true],
     ["a run takes", (row) => duration(row.run_ms), true],
   ], mergeByTitle(own.selling)), h("p", { class: "soft" }, `Tasks of others that it checks now: ${credits(trade.checking)}. `,
     link("calls", "Calls and models"))];

@@ -70,17 +70,17 @@ def browser():
 
 @pytest.fixture
 def open_page(network, browser):
-    """Opens the dashboard of the first node; in the end no page may have had an error."""
+    """Opens the dashboard of the first node or of `home`. No page may have an error."""
     errors, contexts = [], []
 
-    def open_(size=DESK, **options):
+    def open_(size=DESK, home=None, **options):
         context = browser.new_context(viewport=size, **options)
         contexts.append(context)
         page = context.new_page()
         page.set_default_timeout(WAIT_MS)
         page.on("console", lambda said: errors.append(said.text) if said.type == "error" else None)
         page.on("pageerror", lambda error: errors.append(str(error)))
-        page.goto(network.nodes[0].home.find_dashboard())
+        page.goto((home or network.nodes[0].home).find_dashboard())
         page.wait_for_selector("#link.good")
         return page
 

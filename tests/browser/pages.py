@@ -1,10 +1,11 @@
 """Small deeds on a page of the dashboard."""
 
 import re
+import secrets
 
 from tests.browser.conftest import DESK, SHOTS
 
-__all__ = ["DESK", "PHONE", "SEARCHED", "VIEWS", "go", "read_figure", "shoot", "show"]
+__all__ = ["DESK", "PHONE", "SEARCHED", "VIEWS", "go", "read_figure", "shoot", "show", "use_token"]
 
 CORE_VIEWS = ("Overview", "Jobs", "Memory", "Market", "Accounts", "Network")
 VIEWS = (
@@ -46,3 +47,14 @@ def go(page, route):
 
 def read_figure(page, name):
     return page.locator(f"dt:text-is('{name}') + dd").inner_text()
+
+
+def use_token(page, node, right):
+    """Open the front page anew, with a new token of this right. Returns the token."""
+    order = {"name": f"page-{secrets.token_hex(4)}", "may": right}
+    token = node.ask("POST", "/v1/tokens", body=order)["secret"]
+    base = page.url.partition("#")[0]
+    page.goto("about:blank")
+    page.goto(f"{base}#token={token}")
+    page.wait_for_selector("#link.good")
+    return token

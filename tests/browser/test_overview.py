@@ -9,7 +9,7 @@ import econode
 from node.home.built_in import BUILT_IN
 from node.home.config import CapabilityConfig
 from tests.browser.conftest import DESK, require_browser
-from tests.browser.pages import PHONE, read_figure, shoot, show
+from tests.browser.pages import PHONE, read_figure, shoot, show, use_token
 from tests.browser.test_order import start
 from tests.browser.test_usable import CONTRAST, NAMELESS
 from tests.system.network import Network, wait_until
@@ -114,6 +114,16 @@ def test_what_did_i_earn_today(network, own, open_page):
     assert re.search(r"[1-9]\d* earned", page.locator(".hours").get_attribute("aria-label"))
 
 
+def test_a_seller_of_tasks_has_a_record_in_words(network, own, open_page):
+    own.run("double", "record")
+    page = open_page()
+    page.locator(
+        ".records li", has_text=re.compile(r"\d+ of \d+ recent tasks good")
+    ).first.wait_for()
+    show(page, "Accounts")
+    assert "%" not in page.inner_text("main")
+
+
 def test_how_long_will_my_job_take(network, own, open_page):
     page, inputs = open_page(), ["stuck", *map(str, range(9))]
     with ThreadPoolExecutor(1) as thread:
@@ -167,7 +177,7 @@ def test_a_job_that_waits_or_whose_function_raised_says_so(own, open_page):
     page.keyboard.press("Enter")
     page.get_by_role("heading", name="Job means").wait_for()
     page.get_by_role("img", name="direct calls").wait_for()
-    page.locator("tbody tr", has_text="own machine").get_by_text("8", exact=True).wait_for()
+    page.locator("tbody tr", has_text="this machine").get_by_text("8", exact=True).wait_for()
 
 
 def test_the_longest_name_fits_a_phone(network, open_page):
@@ -196,6 +206,16 @@ def test_is_anything_waiting_for_me(network, own, open_page, size, scheme):
     assert page.evaluate(CONTRAST) == []
     assert page.evaluate("() => document.documentElement.scrollWidth") <= size["width"]
     shoot(page, f"waiting-{scheme}")
+    watcher = open_page(size)
+    use_token(watcher, own, "read")
+    watcher.locator(".concerns li", has_text="is awaited").get_by_role(
+        "link", name="details"
+    ).click()
+    watcher.get_by_role("region", name="Result").wait_for()
+    assert watcher.get_by_role("button", name="Pay for it").count() == 0
+    show(watcher, "Tasks")
+    assert watcher.locator("main form").count() == 0
+    watcher.close()
     tab_to(page, "pay or reject it")
     page.get_by_role("button", name="Pay for it").wait_for()
     tab_to(page, "Pay for it")

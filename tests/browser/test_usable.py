@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.browser.pages import CORE_VIEWS, VIEWS, go, show
+from tests.browser.pages import CORE_VIEWS, PHONE, VIEWS, go, show
 
 NAMELESS = """() => ['a', 'button', 'input', 'select', 'svg[role=img]', '[role=region]']
   .flatMap(each => [...document.querySelectorAll(each)])
@@ -113,3 +113,26 @@ def test_who_wants_no_motion_gets_none(open_page, scene, network):
     show(page, "Network")
     page.wait_for_selector(".chips li")
     assert page.evaluate(moving) == "appear"
+
+
+def test_the_skip_link_leads_to_the_content(open_page, scene):
+    page = open_page()
+    page.keyboard.press("Tab")
+    page.keyboard.press("Enter")
+    assert page.evaluate("() => [document.activeElement.id, location.hash]") == ["content", "#/"]
+
+
+def test_a_link_from_far_down_opens_the_next_page_at_its_top(open_page, scene):
+    page = open_page(PHONE)
+    show(page, "Network")
+    page.locator("main a[href^='#/account/']").last.click()
+    page.get_by_role("heading", name="Account ").wait_for()
+    assert page.evaluate("() => scrollY") == 0
+
+
+def test_the_ledgers_terms_are_explained(open_page, scene):
+    page = open_page()
+    show(page, "Network")
+    assert page.locator(".terms b").all_inner_texts() == ["survives", "epoch", "view", "conserved"]
+    show(page, "Consensus")
+    assert page.locator(".terms b").all_inner_texts() == ["view", "epoch"]
