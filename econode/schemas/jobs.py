@@ -56,7 +56,7 @@ class JobReport(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=T
 
 
 class JobMachine(Answer, frozen=True):
-    """The calls of an Executor that one machine ran without a task.
+    """The calls of an Executor, or the commands, that one machine ran without a task.
 
     `seller` is null for the program's own machine. A seller's `calls` include those that it ran as
     a check. `paid` is in credits. `spans` have the beginning and the end of each time at which the

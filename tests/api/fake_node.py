@@ -36,6 +36,7 @@ from node.home.folder import Home, NodeInfo
 from node.monitoring.partners.awards import AwardBook
 from node.monitoring.partners.schemas import Awards, Standings
 from node.monitoring.partners.standings import StandingView
+from node.monitoring.partners.summaries import RecordSummaries
 from node.network.data.service import DataService
 from node.pages import cut_page
 from node.problem import Problem, not_found
@@ -128,6 +129,9 @@ class FakeNode(FakeViews):
             HookBook: self.hooks,
             StandingView: SimpleNamespace(describe=lambda *_: Standings((), 0, (), 0)),
             AwardBook: SimpleNamespace(describe=lambda _: Awards(())),
+            RecordSummaries: SimpleNamespace(
+                add_to_standings=lambda listing: listing, add_to_awards=lambda listing: listing
+            ),
         }
         for member in genesis.members:
             key = keys.parse_peer_id(member.peer)

@@ -15,7 +15,15 @@ from node.commands.status.prepaid import list_call_rows
 from node.exec.routes import QUEUES
 from node.monitoring.partners.routes import POOL
 from node.monitoring.partners.schemas import Pool, PoolMachine
-from node.schemas.status import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
+from node.schemas.status import (
+    Holding,
+    OwnTrade,
+    PartnerList,
+    Prepaid,
+    SellerOutlook,
+    Status,
+    Trading,
+)
 
 BOB = PoolMachine(
     "b" * 52, "bob", "partner", True, ("Python functions",), ("qwen",), 32, 64 << 30, 1, 12, 20
@@ -39,7 +47,8 @@ def make(struct, **values):
 def status(monkeypatch, capsys, tmp_path):
     def run(*, is_terminal=True, shows_all=False, machines=MACHINES, **fields):
         usual = {"trading": Trading(True), "partners": PartnerList((), 49, ())}
-        state = make(Status, own=OwnTrade(5_000, 0, 0, (), 0, 0, 0), **usual | fields)
+        usual["own"] = OwnTrade(5_000, 0, 0, (), 0, 0, 0)
+        state = make(Status, **usual | fields)
         job = make(JobShown, id="3f9a", name="render", done=3, total=9)
 
         def call(route, **query):
@@ -116,3 +125,13 @@ def test_it_says_who_runs_commands_and_on_which_processor(status, is_terminal):
     text = "\n".join(status(machines=(able, unable), is_terminal=is_terminal))
     assert re.search("bob.* aarch64.*; runs commands", text)
     assert re.search("cy.*; no commands: no bubblewrap", text)
+
+
+def test_the_largest_holdings_are_named_and_the_rest_is_summed_up(status):
+    holdings = tuple(Holding("prepaid", n, f"prepaid at m{n}", "returns") for n in range(1, 7))
+    own = OwnTrade(9, 0, 21, (), 0, 0, 0, holdings)
+    line = "credits 9 free, 6 prepaid at m6, 5 prepaid at m5, 4 prepaid at m4, 6 elsewhere"
+    assert line in status(own=own)
+    assert "not free 1 prepaid at m1; returns" in status(own=own, shows_all=True)
+    of_older_node = replace(own, holdings=())
+    assert "credits 9 free, 21 set aside for work" in status(own=of_older_node)

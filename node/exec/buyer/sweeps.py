@@ -448,7 +448,7 @@ class Sweeps:
 
 
 def _keep_failed(job: str, shown: SweepShown) -> SweepShown:
-    from econode.exec.sweeps.input_names import name_inputs  # slow to import
+    from econode.exec.earlier_jobs.input_names import name_inputs  # slow to import
 
     failed = (each for each in name_inputs(job, shown, shown.inputs) if each.state == "failed")
     return replace(shown, parts=(), inputs=tuple(failed), inherited=())

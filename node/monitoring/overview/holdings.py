@@ -66,7 +66,7 @@ def _split_tab(node: NodeContext, tab: HeldTab) -> Iterator[Holding]:
     if tab.closes_ms:
         returns = "returns when that seller is online, and at the latest at"
     else:
-        returns = "unless you buy there again, the unspent part returns after"
+        returns = "if you buy no more there, and that seller is online, it returns after"
     unspent = tab.cover - tab.paid - unclaimed + TAB_DEPOSIT
     yield Holding("prepaid", unspent, f"prepaid at {seller}", returns, tab.due_ms, seller)
     fate = "does not return: the seller has yet to collect it"

@@ -45,6 +45,9 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
         assert read().count("Share this machine?") == 2
         assert "is not shared" in read()
         assert founder.home.find_dashboard() in read()
+        concerns = {each.kind: each.text for each in founder.client.status().concerns}
+        assert concerns["no-partner"] == "no partner yet"
+        assert concerns["address"].endswith("which no other machine reaches")
     with on_terminal(founder, b"", "up") as read:
         assert find_line(read) == line
         assert "Share this machine?" not in read()

@@ -15,6 +15,7 @@ from node.monitoring.partners.schemas import Opinion
 from node.monitoring.partners.score_history import POINTS_MAX, ScoreHistory, add_point
 from node.monitoring.partners.service import order_by_name
 from node.monitoring.partners.standings import describe_record, list_task_scores
+from node.monitoring.partners.summaries import summarize
 from node.problem import Problem
 from node.schemas.views import Score
 from node.services.avoided import exclude_avoided
@@ -113,3 +114,21 @@ def test_the_score_for_commands_is_derived_in_the_figures_that_are_shown():
         "  in all, good = 300000 and bad = 1000000",
         "  score = 10^6*good // (good + bad + 10^6) = 130434 ppm, or 13 %",
     ]
+
+
+@pytest.mark.parametrize(
+    ("counts", "task_score_ppm", "grades", "has_bad_tasks", "summary"),
+    [
+        ({"me": (3, 0, 0)}, None, [], False, "3 of 3 delivered; little is known yet"),
+        ({"me": (8, 1, 1), "cy": (99, 0, 0)}, None, [], False, "8 of 10 delivered, 1 wrong"),
+        ({"cy": (99, 1, 0)}, None, [], False, "others report 99 of 100 delivered"),
+        ({}, 0, ["excellent"], False, "1 of 1 recent tasks good; little is known yet"),
+        ({}, 900_000, [], False, "earlier tasks were mostly good"),
+        ({}, 9, ["excellent"], True, "1 of 1 recent tasks good; earlier tasks were mostly bad"),
+    ],
+)
+def test_a_summary_has_counts_and_words(counts, task_score_ppm, grades, has_bad_tasks, summary):
+    opinions = [Opinion(buyer, *each, 0, 0) for buyer, each in counts.items()]
+    standing = SimpleNamespace(new=False, opinions=opinions, task_score_ppm=task_score_ppm)
+    ratings = [SimpleNamespace(grade=grade) for grade in grades]
+    assert summarize(standing, "me", ratings, has_bad_tasks) == summary

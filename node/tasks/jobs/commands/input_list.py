@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from econode.exec.sweeps.input_names import name_inputs
+from econode.exec.earlier_jobs.input_names import name_inputs
 from econode.schemas.sweeps import InputShown
 from econode.text.quantities import render_duration
 from node.client.client import NodeClient
