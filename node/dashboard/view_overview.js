@@ -10,17 +10,19 @@ import { holdingTable } from "./holdings.js";
 import { machinesPanel } from "./machines.js";
 import { ownQueue } from "./queues.js";
 import { readStandings, recordList, reputationChart } from "./reputation.js";
+import { sellerList } from "./sellers.js";
 import { jobTable, RESUME_ADVICE, isSweep } from "./view_jobs.js";
 
 const HOUR_MS = 3_600_000;
 const HOURS = 24;
 const [JOBS_READ, JOBS_SHOWN] = [100, 5];
 const USES_SHOWN = 14;
+const MARKETS_SHOWN = 2;
 const YEAR_MS = 365 * 24 * HOUR_MS;
 const BARS = [["good", "earned"], ["busy", "spent"], ["bad", "fined"]];
 
 export async function overview(store) {
-  const [own, { jobs }, { polls }, { uses, next }, { awards }, { standings }, { jobs: unfetched }] = await Promise.all([get("/v1/overview"),
+  const [own, { jobs }, { polls }, { uses, next }, { awards }, { standings, markets }, { jobs: unfetched }] = await Promise.all([get("/v1/overview"),
     get("/v1/jobs", { limit: JOBS_READ }), get("/v1/polls"), get("/v1/usage", { limit: USES_SHOWN }),
     get("/v1/awards", { limit: 1 }), readStandings(), get("/v1/jobs", { unfetched: true, limit: JOBS_SHOWN + 1 })]);
   if (own.counting) store.refreshSoon();
@@ -34,6 +36,7 @@ export async function overview(store) {
       machinesPanel(store),
       guests ? wide("Guests' jobs", guests) : null,
       wide("Your jobs", jobTable(store, shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null),
+      markets.length ? wide("Agents", sellerList(markets, MARKETS_SHOWN), h("p", {}, link("market", "all agents and prices"))) : null,
       panel("Latest auction", auctionList(store, awards, 1), h("p", {}, link("market", "prices and earlier auctions"))),
       panel("Reputation", recordList(standings), reputationChart(store, standings), h("p", {}, link("accounts", "records, and who vouches for whom"))),
       panel("Credits", money(own)), panel("What you sell", selling(own, store.status)),

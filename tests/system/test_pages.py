@@ -10,7 +10,6 @@ from contextlib import ExitStack
 
 import pytest
 
-from devnet.scripted_model import ModelScript, serving
 from devnet.word_count import WORD_COUNT
 from node.home.built_in import BUILT_IN
 from node.home.config import CapabilityConfig
@@ -137,33 +136,26 @@ def follow(page, town, tmp_path):
 
 
 @needs_landlock
-def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
+def test_two_owners_follow_the_first_tutorial(tmp_path):
     up, join, *_ = list_run(ROOT / "docs" / "quickstart.md")
     write, analyse = list_run(ROOT / "docs" / "pool.md")
-    *begin, squares, serve, token, chat = list_run(ROOT / "README.md")
-    assert begin == [up, join, "econode exec -- python3 train.py"]  # see test_readme_lines.py
+    *begin, _seller, _buyer, command = list_run(ROOT / "README.md")  # see test_readme_lines.py
+    assert (begin, command) == ([up, join], "econode exec -- python3 train.py")
 
     def start(command, until):
         _, log = desk.start(command)
         return wait_until(lambda: re.search(until, log.read_text()), until)[0]
 
     with ExitStack() as stack:
-        desk, model = Desk(tmp_path, stack), stack.enter_context(serving(ModelScript()))
+        desk = Desk(tmp_path, stack)
         line = start(f"{up} --share --listen {make_address()}", r"econode1-\S+\s").strip()
         own, desk.home = desk.home, tmp_path / "partner"
         join = join.replace("econode1-...", line)
         start(f"{join} --share --listen {make_address()}", "tasks arrive")
-        start(serve.replace("http://127.0.0.1:8080/v1", model.url), "Ctrl-C")
         desk.home = own
         desk.type(write)
         desk.type(analyse)
         assert "{'spot_by_buyer': 40}" in desk.out
-        desk.type(f"{squares}\nprint(pool.checks)")
-        assert desk.out.startswith("20540\n{'own': ")
-        desk.type(token)
-        told = re.findall("(OPENAI_[A-Z_]+)=(.*)", desk.out)
-        desk.type(chat.replace("import openai", f"import openai, os\nos.environ.update({told!r})"))
-        assert desk.out.strip()
 
 
 @pytest.mark.full
