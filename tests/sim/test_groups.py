@@ -8,7 +8,7 @@ from crdt.own_log import OwnLog
 from devnet.sim.groups import life
 from node.cli import run
 from protocols.ledger.members import votes
-from protocols.membership import attendance, seating
+from protocols.membership import seating, uptime
 
 GROWN, REPLACED = 100, 103
 """Seeds in which the committee grows, and a lost key is replaced."""
@@ -29,7 +29,7 @@ def test_the_referee_notices_a_replacement_without_its_week(monkeypatch):
 
 
 def test_the_referee_notices_a_seated_laptop(monkeypatch):
-    for module in (attendance, seating):
+    for module in (uptime, seating):
         monkeypatch.setattr(module, "STEADY_MS", 3_600_000)
     found = (text for seed in range(20) for text in life.live(seed).violations)
     assert "a laptop got a seat by itself" in found

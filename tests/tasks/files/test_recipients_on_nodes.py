@@ -41,9 +41,10 @@ def list_buyers(member):
 
 
 async def open_task(buyer, member, order):
-    count = len(list_buyers(member))
+    """A ledger's state has a task before it is stored, and before listeners hear of it."""
     await buyer.place.account.submit(order)
-    await until(lambda: len(list_buyers(member)) > count, "the task")
+    recorders = [each.place.services[TaskRecorder] for each in (buyer, member)]
+    await until(lambda: all(recorder._parties for recorder in recorders), "the task")
 
 
 async def test_only_who_has_an_input_gets_it_or_names_it_in_a_task(tmp_path):
