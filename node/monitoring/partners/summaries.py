@@ -76,7 +76,7 @@ def summarize(
     if has_bad_tasks:
         parts.append("earlier tasks were mostly bad")
     elif standing.task_score_ppm is not None and not ratings:
-        parts.append("earlier tasks were mostly good")
+        parts.append("has done tasks")  # its good weight may be a founder's, which no work earned
     is_proven = has_bad_tasks or task_score_ppm >= _PROVEN_SCORE_PPM
     if results + len(ratings) < _ENOUGH_RESULTS and not is_proven:
         parts.append("little is known yet")

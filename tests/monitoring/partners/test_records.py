@@ -123,7 +123,7 @@ def test_the_score_for_commands_is_derived_in_the_figures_that_are_shown():
         ({"me": (8, 1, 1), "cy": (99, 0, 0)}, None, [], False, "8 of 10 delivered, 1 wrong"),
         ({"cy": (99, 1, 0)}, None, [], False, "others report 99 of 100 delivered"),
         ({}, 0, ["excellent"], False, "1 of 1 recent tasks good; little is known yet"),
-        ({}, 900_000, [], False, "earlier tasks were mostly good"),
+        ({}, 900_000, [], False, "has done tasks"),
         ({}, 9, ["excellent"], True, "1 of 1 recent tasks good; earlier tasks were mostly bad"),
     ],
 )
