@@ -8,7 +8,7 @@ export function sellerList(markets, count = markets.length) {
   if (!markets.length) {
     return h("p", { class: "soft" }, "No partner sells an agent yet. ", h("code", {}, "econode serve"), " offers one.");
   }
-  return h("ol", { class: "plain auctions sellers" }, markets.slice(0, count).map(({ capability, sellers, periods }) =>
+  return h("ol", { class: "plain sellers" }, markets.slice(0, count).map(({ capability, sellers, periods }) =>
     h("li", { "data-key": capability }, h("p", {}, h("b", {}, foreign(capability))), sellerTable(sellers),
       periods.length ? shareChart(`Your work for ${capability}`, periods.map(toBar), { name: shortPeer, formatTime: time }) : null)));
 }
