@@ -813,7 +813,7 @@ def test_a_command_shows_in_awards_prices_and_its_sellers_record(lab, user):
     assert [x["peer_id"] for x in sold["opinions"]] == [lab.peer_ids["buyer"]]
     assert sold["history"][-1][1] == sold["score_ppm"] > 0
     assert (founder["new"], founder["task_score_ppm"]) == (True, None)
-    assert re.search(r"\d+ % .* credits .*\d+ delivered for you", user.type("peers")[0])
+    assert re.search(r"\d+ of \d+ delivered(?s:.*) for you", user.type("peers")[0])
 
 
 def test_an_avoided_seller_gets_no_work_but_gives_up_its_results(lab, user):
