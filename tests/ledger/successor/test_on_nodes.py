@@ -94,7 +94,7 @@ def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
         ann.client.transfer(di.peer_id, 1)
     call(cy)
     ann.kill()
-    wait_until(lambda: "successor" in bob.econode("status").out, "the way out")
+    wait_until(lambda: "STOPPED" in bob.econode("status").out, "the lost quorum")
     for _ in range(5):  # more than a tab covers
         call(cy)
     before = count_credits(bob)
