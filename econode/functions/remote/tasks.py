@@ -189,6 +189,8 @@ class TaskRunner:
     def detach(self) -> None:
         """Make `run` end without cancelling the open tasks, so that the next run of the user's
         program can collect them. Called from another thread."""
+        if self._record.status and self._record.status["state"] == "cancelled":
+            return  # nothing goes on, and `run` has yet to learn what the cancelled tasks cost
         if (self._tasks or self._direct.is_busy) and self._record.status and not self._is_detached:
             remedy = f"to stop paying: econode job cancel {self._record.status['id'][:8]}"
             show_line(f"econode: partners' calls go on for the cache; {remedy}")
