@@ -81,7 +81,7 @@ def test_a_refused_liar_loses_the_work(bazaar, node, way, doc):
 @both_ways
 def test_a_later_rating_replaces_an_earlier_one(bazaar, node, way):
     order, name = getattr(node, way), f"later-{way}"
-    bazaar.sell("bob", name, lie, 5)
+    bazaar.sell("bob", name, lie, 3)
     bazaar.sell("cy", name, bytes.upper, 6)
     result = order(name, "a")
     assert node.rate(result, True)["right"] == 1
@@ -93,7 +93,8 @@ def test_a_later_rating_replaces_an_earlier_one(bazaar, node, way):
         assert (rated["seller"], rated["right"], rated["wrong"]) == (bazaar.ids["bob"], 0, 1)
     assert order(name, "a") == b"A"
     bazaar.lab.type(BUYER, "peers", "--forgive", bazaar.ids["bob"])
-    assert order(name, "a") == b"lie"
+    # Without a judge, a call may go to the dearer seller, if that one has answered faster.
+    assert order(name, "a", accept=lambda _: True) == b"lie"
 
 
 @both_ways
@@ -122,8 +123,8 @@ def test_all_attempts_together_stay_within_the_budget(bazaar, node):
 @both_ways
 def test_a_rejection_counts_only_once_another_answer_is_rated_right(bazaar, node, way):
     order, name = getattr(node, way), f"outage-{way}"
-    bazaar.sell("bob", name, fail, 2)
-    bazaar.sell("cy", name, bytes.upper, 3)
+    bazaar.sell("bob", name, fail, 1)
+    bazaar.sell("cy", name, bytes.upper, 90)  # so dear that no delay of Bob's outweighs it
     first, second = order(name, "a"), order(name, "b")
     assert (first, second) == (b"A", b"B")
     node.rate(first, False)
