@@ -44,7 +44,11 @@ def render_market(report: FirstMarketReport) -> list[str]:
     for order, equal in groupby(report.orders):
         last = first + len(list(equal)) - 1
         label = f"order {first}" if first == last else f"orders {first}-{last}"
-        verdict = "right, accepted and paid" if order.is_accepted else "wrong, refused and unpaid"
+        verdict = (
+            "right, accepted and paid"
+            if order.is_accepted
+            else "wrong, refused and the price burned"
+        )
         rows.append((label, f"{report.buyer} hires {order.seller}: {verdict}"))
         first = last + 1
     if report.later_seller:

@@ -17,13 +17,20 @@ _DECLINED = ("not-confirmed", "unsent-variable")
 class JobStatus:
     """Opens a job of `total` commands, and turns the link to it. Methods raise Problem."""
 
-    def __init__(self, link: NodeLink, name: str, total: int | None, budget: int | None) -> None:
+    def __init__(
+        self,
+        link: NodeLink,
+        name: str,
+        total: int | None,
+        budget: int | None,
+        sweep_key: str | None = None,
+    ) -> None:
         self._link = link
         self._notes: tuple[str, ...] = ()
         self._total: int | None = None
         self._attempt = secrets.token_hex(16)
         order = JobOrder(self._attempt, name, "exec", total=total, budget=budget)
-        job = link.call(routes.OPEN, order)
+        job = link.call(routes.OPEN, order, sweep=sweep_key)
         link.turn_to(job.id)
         self.token = get_token(job)
 

@@ -52,13 +52,17 @@ def execute(
 
 
 def _open_job(
-    options: Options, link: NodeLink, consent: FolderConsent, total: int | None
+    options: Options,
+    link: NodeLink,
+    consent: FolderConsent,
+    total: int | None,
+    sweep_key: str | None = None,
 ) -> tuple[BidCollector, JobStatus, FolderConsent]:
     """Ask for bids, and open the job meanwhile. The new consent is that of the job's token."""
     typed_argv = options.typed_argv or options.argv or [str(flag("--forget"))]
     name = name_command(typed_argv, NAME_CHARS_MAX)
     auction = BidCollector(options, link, name)
-    status = JobStatus(link, name, total, options.budget)
+    status = JobStatus(link, name, total, options.budget, sweep_key)
     return auction, status, consent.for_token(status.token)
 
 
@@ -84,13 +88,15 @@ def _execute_sweep(
 ) -> int:
     from econode.exec.inputs.confinement import read_checked
     from econode.exec.sweeps import attended, detached
+    from econode.exec.sweeps.resume_log import identify_sweep
     from econode.exec.sweeps.sweep import Sweep
 
     # The jobs that it follows may still write the file or the matches of a pattern.
     is_later = bool(options.after) and isinstance(options.each, str) and options.each != "-"
     given = None if is_later else read_checked(options, consent, link.display)
     total = None if given is None else len(given)
-    auction, status, consent = _open_job(options, link, consent, total)
+    key = identify_sweep(options, given)
+    auction, status, consent = _open_job(options, link, consent, total, key)
     probes = Probes(link, options.on)
     with _open_preparer(options, link, consent, status, auction, probes) as preparer:
         with status.fail_on_error():

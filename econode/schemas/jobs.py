@@ -100,7 +100,7 @@ class JobShown(Answer, frozen=True):
     `moving` while it is between two sellers.
 
     `ran_on` are the machines that have done its direct work; null is this one. A failed sweep is
-    `redone_by` a later job of the same command, folder and number of inputs that has succeeded.
+    `redone_by` a later job of the same command, folder and inputs that has succeeded.
     """
 
     id: str

@@ -4,10 +4,11 @@ import { account, credits, duration, foreign, h, link, price, score, state, tabl
 
 const KINDS = { command: "Command", function: "Functions", model: "Model", call: "Call" };
 
-/** The newest `count` auctions. `awards` are those of /v1/awards. */
-export function auctionList(store, awards, count) {
+/** The newest `count` auctions. `awards` are those of /v1/awards, and `standings` of /v1/standings. */
+export function auctionList(store, awards, standings, count) {
+  const records = new Map(standings.map((each) => [each.peer_id, each.summary]));
   const tasks = store.recent.filter((item) => item.fact.kind === "awarded").slice(0, count);
-  const newest = [...awards.map((award) => [award.time_ms, () => directAuction(award)]),
+  const newest = [...awards.map((award) => [award.time_ms, () => directAuction(award, records)]),
     ...tasks.map((item) => [item.time_ms, () => taskAuction(store, item)])].sort(([a], [b]) => b - a).slice(0, count);
   if (!newest.length) {
     return h("p", { class: "soft" }, "Nothing was awarded yet. ", h("code", {}, "econode exec"),
@@ -16,14 +17,14 @@ export function auctionList(store, awards, count) {
   return h("ol", { class: "plain auctions" }, newest.map(([, draw]) => draw()));
 }
 
-function directAuction({ time_ms, kind, name, job, unit, reason, bids, purchases }) {
+function directAuction({ time_ms, kind, name, job, unit, reason, bids, purchases }, records) {
   const winners = bids.filter((bid) => bid.won).map((bid) => bid.peer_id);
   const subject = job ? link(`job/${job}`, name || job.slice(0, 12)) : foreign(name);
   return entry(`${time_ms}/${job ?? name}`, [h("b", {}, KINDS[kind]), " ", subject,
     !job && purchases > 1 ? `, ${credits(purchases)} times` : null], time_ms, winners, told(reason),
   table(`Prices in credits per ${unit}`, [
     ["bidder", (bid) => bidder(bid.peer_id, bid.won)], ["price", (bid) => price(bid.price), true],
-    ["record now", (bid) => bid.summary || null],
+    ["record now", (bid) => records.get(bid.peer_id) || null],
     ...(kind === "command" ? [["starts", describeStart]] : []),
   ], bids.filter((bid) => !bid.obstacle), "", (bid) => bid.peer_id),
   bids.filter((bid) => bid.obstacle).map((bid) => h("p", { class: "soft" }, "No bid of ", account(bid.peer_id), ": ", told(bid.obstacle))));
@@ -51,7 +52,7 @@ function explainTask([winner, ...rivals]) {
   if (!rivals.length) return "it is the only bidder";
   const isTied = rivals.some((bid) => bid.price * winner.weight_ppm === winner.price * bid.weight_ppm);
   if (isTied) return "the best bids are equal, and it won the draw";
-  return rivals.some((bid) => bid.price <= winner.price) ? "it has a better record" : "it is cheaper";
+  return rivals.some((bid) => bid.price <= winner.price) ? "its bid weighs more, by its record and a draw" : "it is cheaper";
 }
 
 function bidder(peer, hasWon) {

@@ -9,10 +9,13 @@ const FRESH_MS = 2000;
 export class BackgroundReader {
   #latest = {};
 
-  /** { response, error } as known now. If that is stale, asks again and redraws. An error leaves the earlier response. */
-  read(path) {
+  /**
+   * { response, error } as known now. If that is stale, asks again and redraws. An error leaves the earlier response.
+   * Once it `isFinal`, the next response stays fresh.
+   */
+  read(path, isFinal = false) {
     if (this.#latest.path !== path) this.#latest = { path, staleAt: 0 };
-    if (performance.now() >= this.#latest.staleAt) this.#renew(this.#latest);
+    if (performance.now() >= this.#latest.staleAt) this.#renew(this.#latest, isFinal);
     return this.#latest;
   }
 
@@ -21,7 +24,7 @@ export class BackgroundReader {
     this.#latest = { ...this.#latest, staleAt: 0 };
   }
 
-  async #renew(latest) {
+  async #renew(latest, isFinal) {
     latest.staleAt = Infinity;
     try {
       latest.response = await get(latest.path);
@@ -29,7 +32,7 @@ export class BackgroundReader {
     } catch (error) {
       latest.error = error;
     }
-    latest.staleAt = performance.now() + FRESH_MS;
+    latest.staleAt = isFinal && !latest.error ? Infinity : performance.now() + FRESH_MS;
     redraw();
   }
 }

@@ -23,7 +23,7 @@ export function resultPanel(store, found) {
     : h("div", { class: "command", tabindex: 0, role: "region", "aria-label": "Result" },
       read(found, load).map((line) => h("div", {}, line || h("br")))),
   h("p", {}, saver(`${found.id.slice(0, 8)}.result`, load)),
-  found.state === "delivered" && found.requester === store.status.peer_id && store.may("trade") ? judge(store, found) : null);
+  found.state === "delivered" && found.requester === store.status.peer_id && store.mayActOn(found) ? judge(store, found) : null);
 }
 
 /** The lines of a task's result, which is fetched once and shown as soon as it is there. */

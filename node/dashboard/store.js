@@ -90,7 +90,7 @@ export class Store extends EventTarget {
     if (committee === this.committee) return this;
     const id = this.committees.find((item) => [item.name, item.id].includes(committee))?.id;
     return { committee, status: { ...this.status, committee: id }, may: (right) => this.may(right),
-      nameCapability: (each) => this.nameCapability(each) };
+      mayActOn: (each) => this.mayActOn(each), nameCapability: (each) => this.nameCapability(each) };
   }
 
   /** Whether the page's token has this right. That only chooses the buttons to show: the node checks each request. */
@@ -98,9 +98,9 @@ export class Store extends EventTarget {
     return RIGHTS.indexOf(this.right) >= RIGHTS.indexOf(right);
   }
 
-  /** Whether the page's token may cancel a job and read its logs. Other tokens than the owner's reach only their own. */
-  mayActOn(job) {
-    return this.may("owner") || (this.may("trade") && !job.foreign);
+  /** Whether the page's token may cancel a job and read its logs, or answer a task. Other tokens than the owner's reach only their own. */
+  mayActOn({ foreign }) {
+    return this.may("owner") || (this.may("trade") && !foreign);
   }
 
   /** "live", or why there is no news. */

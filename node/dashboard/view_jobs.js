@@ -88,7 +88,7 @@ export async function jobDetail(store, id, index = "") {
   const skipped = Math.max(0, job.tasks - TASKS_DRAWN);
   const { tasks } = await get(`/v1/jobs/${job.id}/tasks`, { limit: TASKS_DRAWN, cursor: skipped });
   const failed = tasks.filter((each) => each.state === "failed").reverse();
-  const machines = job.machines.filter(({ seller }) => job.command || job.ran_on.includes(seller));
+  const machines = job.machines.filter(({ seller, paid }) => job.command || paid || job.ran_on.includes(seller));
   const bars = [...tasks, ...machines.flatMap((machine) => listSpans(job, machine))];
   return [h("h1", {}, "Job ", foreign(jobTitle(job))),
     panel("Progress", figures([
@@ -117,7 +117,7 @@ export async function jobDetail(store, id, index = "") {
 
 function failedInputs(store, job, chosen) {
   if (!store.mayActOn(job)) return [h("p", { class: "soft" }, "This token cannot read the job's inputs.")];
-  const { response, error } = failureReader.read(`/v1/jobs/${job.id}/sweep?failed=true`);
+  const { response, error } = failureReader.read(`/v1/jobs/${job.id}/sweep?failed=true`, !["running", "stopped"].includes(job.state));
   if (!response) return [h("p", { class: "soft" }, error ? told(error.message) : "Reading the inputs…")];
   const name = (input) => foreign(input.text) ?? `at index ${input.index}`;
   const logLink = (input) => (job.detached ? link(`job/${job.id}/${input.index}`, "log") : null);

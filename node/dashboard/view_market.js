@@ -15,12 +15,12 @@ const whole = (value) => credits(Math.round(value));
 
 export async function market(store) {
   const open = store.tasks.filter((item) => ["opened", "bidding"].includes(item.state));
-  const [{ awards }, { markets }] = await Promise.all([get("/v1/awards", { limit: AWARDS_SHOWN }), readStandings()]);
+  const [{ awards }, { standings, markets }] = await Promise.all([get("/v1/awards", { limit: AWARDS_SHOWN }), readStandings()]);
   const now = { name: (id) => store.nameCapability(id), now_ms: store.status.agreed_time_ms };
   return [h("h1", {}, "Market"), h("div", { class: "grid" },
     wide("Agents", sellerList(markets)),
     wide("Commands, functions and models", directTable(store.directPrices)),
-    wide("Recent auctions", auctionList(store, awards, AWARDS_SHOWN)),
+    wide("Recent auctions", auctionList(store, awards, standings, AWARDS_SHOWN)),
     store.prices.size ? panel("Prices paid for tasks", lineChart("Price of awarded tasks by capability", store.prices, whole, now)) : null,
     store.posted.size ? panel("Posted prices of tasks", lineChart("Posted price by capability", store.posted, whole, now)) : null,
     wide("Capabilities", marketTable(store)),

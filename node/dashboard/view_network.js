@@ -37,7 +37,7 @@ export async function network(store) {
       ["waiting", (item) => credits(item.waiting), true], ["your credits", (item) => credits(item.own_credits), true],
     ], store.committees, "none", (item) => item.id))),
     panel("The committee last agreed on", lastOrdered(store)), panel("Gossip last brought", lastGossiped(gossip)),
-    wide("Recent auctions", auctionList(store, awards, AUCTIONS_SHOWN)),
+    wide("Recent auctions", auctionList(store, awards, gossip.standings, AUCTIONS_SHOWN)),
     Object.values(store.taskCounts).some(Boolean) ? wide("Tasks", taskFlow(store)) : null,
     wide("Recent activity", factTable("Newest facts of the committee's log",
       store.recent.slice(0, FACTS_SHOWN), store, `nothing yet from its ${counted(members.n, "member")}`)))];

@@ -37,7 +37,7 @@ export async function overview(store) {
       guests ? wide("Guests' jobs", guests) : null,
       wide("Your jobs", jobTable(store, shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null),
       markets.length ? wide("Agents", sellerList(markets, MARKETS_SHOWN), h("p", {}, link("market", "all agents and prices"))) : null,
-      panel("Latest auction", auctionList(store, awards, 1), h("p", {}, link("market", "prices and earlier auctions"))),
+      panel("Latest auction", auctionList(store, awards, standings, 1), h("p", {}, link("market", "prices and earlier auctions"))),
       panel("Reputation", recordList(standings), reputationChart(store, standings), h("p", {}, link("accounts", "records, and who vouches for whom"))),
       panel("Credits", money(own)), panel("What you sell", selling(own, store.status)),
       own.holdings.length ? wide("Credits that are not free", holdingTable(own.holdings)) : null,
@@ -67,7 +67,7 @@ function concerns(store, own, jobs, unfetched, polls) {
     ...recent(isLeft).map((job) => item("warn", "A job has stopped:", [foreign(job.name),
       `, whose program ended with ${credits(job.done)} of ${credits(job.total)} results.`], `job/${job.id}`, "see the job")),
     ...own.answers.map((each) => item("warn", "Your answer is awaited:", ["a result of ", foreign(capabilityTitle(each.task.capability)),
-      ` costs ${credits(each.task.price)}, and nobody else checks it.`], about(each), store.may("trade") ? "pay or reject it" : "details")),
+      ` costs ${credits(each.task.price)}, and nobody else checks it.`], about(each), store.mayActOn(each.task) ? "pay or reject it" : "details")),
     ...rest(own.awaiting, own.answers, "warn", "wait for your answer", "delivered"),
     ...polls.filter((poll) => poll.state === "open" && poll.own_weight && !poll.ballot).map((poll) =>
       item("warn", "A poll waits for your vote:", [foreign(poll.question), ` It ends in ${duration(Math.max(0, poll.ends_ms - Date.now()))}: `,

@@ -15,6 +15,7 @@ from node.grants.settler import NOTES_MAX
 from node.grants.words import explain_foreign, explain_unreached
 from node.ledger import funding_notes
 from node.place import Place
+from node.problem import Problem
 
 
 def check_maker(maker: int | None, subject: str) -> None:
@@ -32,6 +33,15 @@ async def check_tasks(place: Place, tasks: list[bytes]) -> None:
         makers |= await _list_funders(asker.book, place)
     for task in tasks:
         check_maker(makers.get(task), f"task {task.hex()[:16]}")
+
+
+async def is_foreign_task(place: Place, task: bytes) -> bool:
+    """Whether `check_tasks` refuses this open task."""
+    try:
+        await check_tasks(place, [task])
+    except Problem:
+        return True
+    return False
 
 
 async def check_agent_reaches(place: Place, task: bytes) -> None:

@@ -163,6 +163,8 @@ class Task(Answer, frozen=True):
     """Why its executor has got the task; set where the buyer shows one task."""
     hires: Hires | None = None
     """Set where a seller shows one task for which its agent has hired others."""
+    foreign: bool = False
+    """Whether the request's token may not answer it; set where one delivered task is shown."""
 
 
 class TaskPage(Answer, frozen=True):

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.agents.ranking.book import RatingBook
-from node.grants.makers import check_agent_reaches, check_tasks
+from node.grants.makers import check_agent_reaches, check_tasks, is_foreign_task
 from node.ledger.audit.proven import ProvenItem
 from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
@@ -110,6 +110,8 @@ class TaskService:
         await self._failures.explain(row)
         task = await add_votes(self._place, row, describe_task(row, self._waits))
         task = replace(task, why=(await self._explain_award(row))[0])
+        if task.state == "delivered":
+            task = replace(task, foreign=await is_foreign_task(self._place, row.task))
         if number is None:
             return task
         return await self._items.describe(row, task, number)

@@ -129,9 +129,7 @@ class FakeNode(FakeViews):
             HookBook: self.hooks,
             StandingView: SimpleNamespace(describe=lambda *_: Standings((), 0, (), 0)),
             AwardBook: SimpleNamespace(describe=lambda _: Awards(())),
-            RecordSummaries: SimpleNamespace(
-                add_to_standings=lambda listing: listing, add_to_awards=lambda listing: listing
-            ),
+            RecordSummaries: SimpleNamespace(add_to_standings=lambda listing: listing),
         }
         for member in genesis.members:
             key = keys.parse_peer_id(member.peer)

@@ -2,8 +2,9 @@
 
 import pytest
 
+import econode
 from tests.agents.offers.test_serve_on_nodes import Serving
-from tests.browser.pages import shoot, show
+from tests.browser.pages import go, shoot, show, use_token
 from tests.system.network import wait_until
 
 
@@ -92,6 +93,11 @@ def test_what_nobody_else_checks_is_judged_here(network, scene, open_page, tmp_p
         assert "you decide whether to pay the agent" in page.locator("main").inner_text()
         task = start(page)
         page.get_by_role("region", name="Result").get_by_text(">b/<cba>b<").wait_for()
+        with econode.connect(network.nodes[0].home.path) as owner:
+            use_token(foreign := open_page(), owner, "trade")
+        go(foreign, f"task/{task}")
+        foreign.get_by_role("region", name="Result").wait_for()
+        assert foreign.get_by_role("button", name=button).count() == 0
         page.get_by_role("button", name=button).click()
         page.get_by_role("button", name=button).wait_for(state="detached")
         ended = wait_until(lambda: client.task(task).ended_ms and client.task(task), "its end")

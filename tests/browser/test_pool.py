@@ -17,6 +17,7 @@ from node.home.config_file import load_config
 from node.home.folder import Home
 from node.monitoring.concerns import describe_limited_address, list_concerns
 from node.schemas.status import PartnerList, Status
+from protocols.ledger.tabs.rules import TAB_DEPOSIT
 from protocols.membership.invitation import read_line
 from tests.browser.conftest import require_browser
 from tests.browser.pages import PHONE, VIEWS, go, read_figure, shoot, show, use_token
@@ -166,6 +167,10 @@ def test_a_detached_command_is_followed_to_its_fetch(lab, buyer, open_page, tmp_
     assert re.search(r"returns after \w+ \d+, ", rows.filter(has_text="prepaid at").inner_text())
     own = buyer.owner.overview()
     assert sum(each["credits"] for each in own["holdings"]) == own["bonded"] + own["held"]
+    (tab,) = (each for each in buyer.tabs()["tabs"] if each["role"] == "buyer")
+    at_seller = {each["kind"]: each["credits"] for each in own["holdings"] if each["peer_id"]}
+    assert at_seller["deposits"] == TAB_DEPOSIT
+    assert at_seller["prepaid"] == pytest.approx(tab["cover"] - tab["total"], abs=1)
     assert re.search(r"not free +[\d,]+ prepaid at .* returns after", user.type("status")[0])
 
     search(page, "needle")
@@ -195,6 +200,10 @@ def test_a_sweeps_failed_inputs_are_listed_until_it_is_resumed(lab, open_page, t
     row.get_by_role("link", name="log").click()
     page.get_by_role("region", name="Log").get_by_text("log of <b>odd").wait_for()
     shoot(page, "failed-inputs")
+
+    (tmp_path / "others.txt").write_text("fine\nlist.txt\n")
+    user.type("exec", "-y", "--each", "others.txt", *words[2:])
+    assert lab.type("buyer", "job", "show", job)["redone_by"] is None
 
     show(page, "Overview")
     (tmp_path / "<b>odd").touch()

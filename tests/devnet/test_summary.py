@@ -172,7 +172,7 @@ def test_a_market_is_told_by_its_winners_and_can_fail_the_run():
     market.orders = (lie, lie, truth)
     lines = render_ending(summarise(observe(market=market)), {}, is_brief=True)
     assert lines[-3:-1] == [
-        "orders 1-2    node-1 hires node-4: wrong, refused and unpaid",
+        "orders 1-2    node-1 hires node-4: wrong, refused and the price burned",
         "order 3       node-1 hires node-3: right, accepted and paid",
     ]
     market.failure = "node-2 heard nothing"

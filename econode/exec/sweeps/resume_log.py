@@ -50,6 +50,13 @@ def name_topic(options: Options, token: str) -> str:
     return f"job each {hashlib.sha256(command.encode()).hexdigest()}"
 
 
+def identify_sweep(options: Options, inputs: Iterable[tuple[str, object]] | None) -> str:
+    """A digest that a sweep shares with its repetitions. Without `inputs`, their source counts."""
+    texts = options.each if inputs is None else sorted(text for text, _ in inputs)
+    identity = ascii((os.getcwd(), name_topic(options, ""), texts))
+    return hashlib.sha256(identity.encode()).hexdigest()
+
+
 class EarlierJob(msgspec.Struct, frozen=True):
     """A detached job of the command. `source` is its file or pattern; empty if it had neither."""
 

@@ -77,7 +77,7 @@ def status(
             pool, _ = work
             rows += short_status.list_command_rows(pool) + queue_rows
         rows += _list_details(state, open_home(home).path)
-        rows += _list_key_reminder(open_home(home)) + _list_troubles(state)
+        rows += _list_key_reminder(open_home(home)) + _list_concerns(state)
     show(state, json, lambda: render_pairs(rows))
 
 
@@ -90,7 +90,7 @@ def _list_key_reminder(home: Home) -> list[tuple[str, str]]:
 
 
 def _list_concerns(state: Status) -> list[tuple[str, str]]:
-    """The short form's last rows. Its rows on trading and partners have the other concerns."""
+    """The last rows. Those on trading and partners have the other concerns."""
     from node.monitoring.concerns import list_concerns
 
     concerns = list_concerns(state)
@@ -101,15 +101,6 @@ def _list_concerns(state: Status) -> list[tuple[str, str]]:
             for concern in concerns
             if concern.kind == kind
         ]
-    return rows
-
-
-def _list_troubles(state: Status) -> list[tuple[str, str]]:
-    rows = [("halted", tell_halt(halt)) for halt in state.halts]
-    rows += [("warning", warning) for warning in state.warnings]
-    rows += [("ALARM", alarm) for alarm in state.alarms]
-    if state.frozen_borders:
-        rows.append(("ALARM", f"frozen: the bridge to {', '.join(state.frozen_borders)}"))
     return rows
 
 

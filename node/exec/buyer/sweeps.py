@@ -258,7 +258,6 @@ class Sweeps:
             supervisor = self._register(_make_record(id_, plan, self._read_trust))
             self._store.put(("inputs", b"", id_), msgspec.msgpack.encode(plan.inputs))
             job.record.is_detached = True
-            job.record.sweep_folder = plan.folder
             job.run_state = RunState.QUEUED
             self._jobs.save(job)
             self._update_job(supervisor)
@@ -316,7 +315,6 @@ class Sweeps:
         job = self._jobs.get_own(prefix)
         id_ = job.record.id
         if id_ not in self._supervisors:
-            job.record.sweep_folder = turn.folder
             self._forget_old()
             self._register(turns.make_record(id_, turn))
         supervisor = self._supervisors[id_]
@@ -372,7 +370,9 @@ class Sweeps:
         remedy = "run it again" if is_lost else "see `econode job list`"
         raise Problem("not-found", detail, remedy=remedy, status=404)
 
-    def show(self, prefix: str, first: int | None = None) -> SweepShown:
+    def show(
+        self, prefix: str, first: int | None = None, *, only_failed: bool = False
+    ) -> SweepShown:
         """With `first`, it lists the inputs from that index on."""
         sweep = self._get(prefix).sweep
         parts = []
@@ -384,7 +384,7 @@ class Sweeps:
             runs = tuple(map(sweep.compute_run_id, inputs))
             parts.append(SweepPart(compute_peer_id(array.seller), inputs, runs))
         reason = replace_unprintable(sweep.reason)
-        listed = () if first is None else tuple(self._list_inputs(sweep, first))
+        listed = () if first is None else tuple(self._list_inputs(sweep, first, only_failed))
         inherited: tuple[SweepInput, ...] = ()
         if first is not None and (stored := self._jobs.get_own(prefix).record.inherited_inputs):
             inherited = msgspec.msgpack.decode(zlib.decompress(stored), type=tuple[SweepInput, ...])
@@ -394,7 +394,7 @@ class Sweeps:
     async def show_failed(self, prefix: str, first: int) -> SweepShown:
         """Like `show`, but it lists only the failed ones of those inputs, and names them."""
         job = self._get(prefix).sweep.job.hex()
-        shown = self.show(prefix, first)
+        shown = self.show(prefix, first, only_failed=True)
         return await trio.to_thread.run_sync(_keep_failed, job, shown)
 
     def find_run(self, prefix: str, index: int) -> tuple[bytes, bytes]:
@@ -407,7 +407,9 @@ class Sweeps:
         remedy = "`econode job show` lists the inputs"
         raise Problem("not-found", detail, where="input", remedy=remedy, status=404)
 
-    def _list_inputs(self, sweep: SweepRecord, first: int) -> Iterator[InputShown]:
+    def _list_inputs(
+        self, sweep: SweepRecord, first: int, only_failed: bool
+    ) -> Iterator[InputShown]:
         job = self._jobs.find(sweep.job)
         is_over = job is None or job.record.report.closed or job.record.is_cancelled
         sellers = [None if x.seller == HOME else compute_peer_id(x.seller) for x in sweep.arrays]
@@ -418,7 +420,11 @@ class Sweeps:
                 state: InputState = "waiting" if position < waiting else "running"
                 under_way[index] = "unknown" if is_over or array.has_ended else state, seller
         pages = self._pages.get(sweep.job, {})
-        for index in range(first, min(sweep.count, first + SWEEP_INPUTS_MAX)):
+        indexes: Sequence[int] = range(first, sweep.count)
+        if only_failed and sweep.is_attended:  # a detached one's fetch may find more failures
+            endings = (each for page in (sweep.endings, *pages.values()) for each in page.items())
+            indexes = sorted({index for index, x in endings if index >= first and not x.is_success})
+        for index in indexes[:SWEEP_INPUTS_MAX]:
             ending = sweep.endings.get(index) or pages.get(index // _PAGE_INPUTS, {}).get(index)
             if ending is None:
                 unplaced: InputState = "skipped" if is_over else "waiting"

@@ -1,9 +1,11 @@
 """The HTTP handlers of the owner's overview of credits, offers and tasks."""
 
 from fastapi import Response
+from msgspec.structs import replace
 
 from node.api.bodies import answer
 from node.api.handlers.base import Handlers, handles
+from node.grants.makers import is_foreign_task
 from node.grants.purse import ASKER
 from node.monitoring.overview import routes
 from node.monitoring.overview.schemas import Access
@@ -28,4 +30,8 @@ class OverviewHandlers(Handlers):
         return answer(Access("owner" if asker is None else asker.grant.may))
 
     async def _find_task(self, committee: str, task: bytes) -> Task | None:
-        return await self._node.at(committee).services[HistoryService].find_task(task)
+        served = self._node.at(committee)
+        found = await served.services[HistoryService].find_task(task)
+        if found and found.state == "delivered":
+            return replace(found, foreign=await is_foreign_task(served.place, task))
+        return found

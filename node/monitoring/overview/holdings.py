@@ -2,21 +2,24 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 
 from econode.text.quantities import format_count
 from identity.keys import compute_peer_id
-from node.calls.totals import Totals
+from node.calls.totals import TABS_MAX, Totals
+from node.grants.purse import ASKER
 from node.membership.invitations.book import InvitationBook, derive_key
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.status import Holding
+from protocols.calls.tabs import TabTerms
 from protocols.ledger.tabs.rules import TAB_DEPOSIT, compute_payout
 from protocols.ledger.tabs.store import HeldTab
 
 
 def list_holdings(place: Place) -> list[Holding]:
-    """The holdings in one committee. Without invitations, they add up to the account's bond,
-    deposits and escrow."""
+    """The holdings in one committee. Without invitations, which only the owner may see, they add
+    up to the account's bond, deposits and escrow."""
     node = place.node
     me = node.key.public
     state = place.chain.state
@@ -47,7 +50,7 @@ def list_holdings(place: Place) -> list[Holding]:
             "each returns when its purpose ends",
         ),
         *_split_bond(place),
-        *(_list_invitations(node) if is_main else ()),
+        *(_list_invitations(node) if is_main and ASKER.get() is None else ()),
     ]
     return [holding for holding in holdings if holding.credits > 0]
 
@@ -57,7 +60,13 @@ def count_unclaimed(node: NodeContext, tab: HeldTab) -> int:
     totals = node.services[Totals]
     terms = totals.make_terms(tab.buyer, tab.seller, tab.number)
     statement = totals.get(terms)
-    return compute_payout(tab, terms.read(statement).amount) if statement else 0
+    return compute_payout(tab, _read_amount(terms, statement)) if statement else 0
+
+
+@lru_cache(maxsize=TABS_MAX)
+def _read_amount(terms: TabTerms, statement: bytes) -> int:
+    """Cached, since it verifies a signature, and clients poll the status."""
+    return terms.read(statement).amount
 
 
 def _split_tab(node: NodeContext, tab: HeldTab) -> Iterator[Holding]:
@@ -67,8 +76,9 @@ def _split_tab(node: NodeContext, tab: HeldTab) -> Iterator[Holding]:
         returns = "returns when that seller is online, and at the latest at"
     else:
         returns = "if you buy no more there, and that seller is online, it returns after"
-    unspent = tab.cover - tab.paid - unclaimed + TAB_DEPOSIT
+    unspent = tab.cover - tab.paid - unclaimed
     yield Holding("prepaid", unspent, f"prepaid at {seller}", returns, tab.due_ms, seller)
+    yield Holding("deposits", TAB_DEPOSIT, f"as a deposit at {seller}", returns, tab.due_ms, seller)
     fate = "does not return: the seller has yet to collect it"
     yield Holding("unclaimed", unclaimed, f"spent at {seller}", fate, None, seller)
 

@@ -47,8 +47,7 @@ class PartnerHandlers(Handlers):
     async def _list_awards(self, limit: _AwardLimit = 20) -> Response:
         """List this node's latest choices of sellers for commands, functions and calls, each with
         all bids and the reason."""
-        listing = self._node.services[AwardBook].describe(limit)
-        return answer(self._node.services[RecordSummaries].add_to_awards(listing))
+        return answer(self._node.services[AwardBook].describe(limit))
 
     @handles(routes.USAGE)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:

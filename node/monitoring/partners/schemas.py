@@ -183,7 +183,6 @@ class AwardBid(Answer, frozen=True):
     """One seller's bid, in credits for the award's `unit`. If it made none, `obstacle` says why.
 
     `score_ppm` was its reputation then. `wait_s` and `idle_cores` are stated only for commands.
-    `summary` is that of its present `Standing`.
     """
 
     peer_id: str
@@ -193,7 +192,6 @@ class AwardBid(Answer, frozen=True):
     wait_s: int | None = None
     idle_cores: int | None = None
     obstacle: str = ""
-    summary: str = ""
 
 
 class Award(Answer, frozen=True):

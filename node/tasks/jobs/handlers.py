@@ -19,15 +19,20 @@ Before = Annotated[
         description="The `next` of the previous page; omit it for the first page.",
     ),
 ]
+_SweepKey = Annotated[
+    str,
+    Query(max_length=64, description="For a sweep, a digest of its command, folder and inputs."),
+]
 
 
 class JobHandlers(Handlers):
     """Handles the HTTP requests about jobs."""
 
     @handles(routes.OPEN)
-    async def _open(self, request: Request) -> Response:
+    async def _open(self, request: Request, sweep: _SweepKey = "") -> Response:
         """Begin a job, or resume an earlier one."""
-        return answer(await self._node.services[Jobs].open(parse(await request.body(), JobOrder)))
+        order = parse(await request.body(), JobOrder)
+        return answer(await self._node.services[Jobs].open(order, sweep))
 
     @handles(routes.REPORT)
     async def _report(self, request: Request) -> Response:

@@ -121,13 +121,16 @@ class Jobs:
                 await self._store.flush()
                 await self._store.close()
 
-    async def open(self, order: JobOrder) -> JobShown:
+    async def open(self, order: JobOrder, sweep_key: str = "") -> JobShown:
         """Begin or resume a job. Waits until the committee has executed or dropped every request
         for tasks from the job's earlier attempts, so that the job's list of tasks is complete.
         """
         grant = _get_asker()
         id_ = hashlib.sha256(ascii((grant, order.key or order.run)).encode()).digest()
         job = self.begin(id_, grant, order)
+        if sweep_key:
+            job.record.sweep_key = sweep_key
+            self.save(job)
         await self._store.flush()
         with trio.move_on_after(_DECIDE_SECONDS):
             async with job.turn:
@@ -492,7 +495,7 @@ class Jobs:
         if job.open:
             await self.settling.settle(job)
         shown = replace(job.describe(read_clock_ms()), foreign=job.record.grant != _get_asker())
-        if shown.state == "failed" and job.record.sweep_folder:
+        if shown.state == "failed" and job.record.sweep_key:
             shown = replace(shown, redone_by=self._find_redoing(job.record))
         if shown.kind == "exec" and not may_see_command(job):
             command = shown.command and replace(shown.command, folder="")
@@ -503,13 +506,10 @@ class Jobs:
 
     def _find_redoing(self, failed: JobRecord) -> str | None:
         """The id of a later sweep that has succeeded in place of this one, as by `--resume`."""
-
-        def identify(record: JobRecord) -> object:
-            return record.order.name, record.sweep_folder, record.total, record.grant
-
         now_ms = read_clock_ms()
         for job in takewhile(lambda job: job.record is not failed, self.list_newest()):
-            if identify(job.record) == identify(failed) and job.describe(now_ms).state == "done":
+            is_same = job.record.sweep_key == failed.sweep_key and job.record.grant == failed.grant
+            if is_same and job.describe(now_ms).state == "done":
                 return job.record.id.hex()
         return None
 

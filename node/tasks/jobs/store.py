@@ -125,8 +125,8 @@ class JobRecord(msgspec.Struct):
     """The encoded inputs that a sweep has taken from the jobs before it."""
     is_output_read: bool = False
     """Whether a client has read its single command's output to the end."""
-    sweep_folder: bytes = b""
-    """The project of a sweep; empty for any other job."""
+    sweep_key: str = ""
+    """Equal for sweeps of one command over the same inputs; empty for any other job."""
     input_machines: tuple[str, ...] = ()
     """The machines at which inputs of an attended sweep have ended, named as in `machines`."""
 

@@ -124,7 +124,14 @@ def test_the_score_for_commands_is_derived_in_the_figures_that_are_shown():
         ({"cy": (99, 1, 0)}, None, [], False, "others report 99 of 100 delivered"),
         ({}, 0, ["excellent"], False, "1 of 1 recent tasks good; little is known yet"),
         ({}, 900_000, [], False, "has done tasks"),
-        ({}, 9, ["excellent"], True, "1 of 1 recent tasks good; earlier tasks were mostly bad"),
+        ({}, 9, [], True, "its bad tasks outweigh the good ones; little is known yet"),
+        (
+            {"me": (10, 0, 0), "cy": (9, 0, 5)},
+            None,
+            [],
+            False,
+            "10 of 10 delivered; others report 5 wrong",
+        ),
     ],
 )
 def test_a_summary_has_counts_and_words(counts, task_score_ppm, grades, has_bad_tasks, summary):

@@ -201,7 +201,7 @@ def _render_job(job: JobShown, usage: Sequence[tuple[str, object]] = ()) -> list
     for machine in () if job.command else job.machines:
         work = f"{format_count(machine.calls, noun)} in {machine.run_ms / 1_000:.1f} s"
         direct = f"{work} for {format_cost(machine.paid)} credits at {shorten(machine.seller)}"
-        pairs.append(("direct", direct) if machine.seller else ("own machine", work))
+        pairs.append(("direct", direct) if machine.seller else ("this machine", work))
     pairs += usage
     for note in job.notes:
         pairs += _label_note(note)
