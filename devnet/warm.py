@@ -41,16 +41,17 @@ _PRELOADED = (
     "pydantic.v1",
     "anyio._backends._trio",
 )
+_AS_FORKED = {"PYTHONPATH": str(Path(__file__).parents[1]), "PYTHONSAFEPATH": "1"}
 _REQUEST_BYTES_MAX = 128 * 1024
 _COMMAND_BYTES_MAX = 512
 """The space reserved for a command line, as `ps` shows it."""
 
 
 def can_start(environment: Mapping[str, str]) -> bool:
-    """Whether a fork can be used: on Linux, with no PYTHON* variable (those are read at
-    startup)."""
-    read_early = any(name.startswith("PYTHON") for name in environment)
-    return sys.platform == "linux" and not read_early
+    """Whether a fork can be used: on Linux, and with no PYTHON* variable that would change a
+    start, since a fork reads none."""
+    changes = (name for name, value in environment.items() if _AS_FORKED.get(name) != value)
+    return sys.platform == "linux" and not any(name.startswith("PYTHON") for name in changes)
 
 
 class WarmProcess:
@@ -197,6 +198,8 @@ def _main() -> None:
     with redirect_stdout(io.StringIO()):  # run a command, to load its lazy imports
         sys.modules["node.cli"].run(["status", "--home", os.devnull, "--json"])
     ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the first context initializes OpenSSL
+    # A fork that shares its machine then reads only the folders that have changed since.
+    importlib.import_module("node.sandbox.containers.owners_files").OWNERS_FILES.survey()
     _keep_modules()
     gc.freeze()  # a collection would copy the pages that the forks share
     arguments = _serve(socket.socket(fileno=int(sys.argv[1])))

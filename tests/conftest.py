@@ -8,6 +8,7 @@ import sys
 from hypothesis import settings
 
 import node.network.links  # noqa: F401  (lets libp2p load without coincurve)
+from tests.pyenv import hide_pyenv
 
 pytest_plugins = (
     "tests.placing",
@@ -30,6 +31,7 @@ if int(os.environ.get("HF_HUB_ETAG_TIMEOUT", 0)) > 3_600:  # weeks overflow the 
     os.environ["HF_HUB_ETAG_TIMEOUT"] = "3600"
 os.environ.pop("COLUMNS", None)  # xdist sets it, and what no terminal shows has no width
 os.environ["OTEL_INSTRUMENTATION_A2A_SDK_ENABLED"] = "false"  # it warns of its own old tracing
+hide_pyenv()
 gc.set_threshold(20_000)  # imports and simulations make many objects, and few cycles
 
 

@@ -187,12 +187,14 @@ FAULTS = {
         "replaced source",
     ),
 }
+FIRST_SEEDS = {"older checkpoints do not count": 21, "the advice replaces code": 39}
+"""Few seeds show these faults, so the search begins at one that does."""
 
 
 @pytest.mark.parametrize("name", FAULTS)
 def test_the_oracle_finds_a_planted_fault(tmp_path, monkeypatch, name):
     def play_all():
-        for seed in range(0, 90, 3):
+        for seed in range(FIRST_SEEDS.get(name, 0), 90, 3):
             play(tmp_path, monkeypatch, seed)
 
     target, planted, finding = FAULTS[name]

@@ -10,10 +10,14 @@ import pytest
 
 from econode.machine.package_index import MACHINE, PYTHON, PYTHONS
 from node.sandbox.packages.interpreters import Interpreter, find_installed
+from tests.pyenv import PYENV
 
 
-def find_others() -> list[Interpreter]:
-    """One interpreter of each other minor version on this machine. Skips the test if none is."""
+def find_others(monkeypatch: pytest.MonkeyPatch) -> list[Interpreter]:
+    """One interpreter of each other minor version on this machine, which the test's nodes then
+    find too. Skips the test if there is none."""
+    for name, value in PYENV.items():
+        monkeypatch.setenv(name, value)
     found = [x for python in PYTHONS if python != PYTHON for x in find_installed(python)[:1]]
     return found or pytest.skip("there is no second Python")
 

@@ -111,8 +111,8 @@ def test_a_buyer_on_another_architecture_locks_for_the_seller(tmp_path, index, m
 
 @pytest.mark.full
 @pytest.mark.timeout(600)
-def test_a_seller_serves_each_python_that_it_has_also_after_a_crash(tmp_path):
-    others = find_others()
+def test_a_seller_serves_each_python_that_it_has_also_after_a_crash(tmp_path, monkeypatch):
+    others = find_others(monkeypatch)
     wanted = {format_capability_version(each.python, MACHINE) for each in others}
     with trading(tmp_path / "nodes") as (buyer, seller):
         wait_until(lambda: wanted <= list_versions(buyer), "the other offers")
@@ -132,8 +132,8 @@ def test_a_seller_serves_each_python_that_it_has_also_after_a_crash(tmp_path):
 @pytest.mark.full
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("buyer_shares", [False, True])
-def test_a_seller_downloads_the_python_of_its_buyer(tmp_path, buyer_shares):
-    other = find_others()[0]
+def test_a_seller_downloads_the_python_of_its_buyer(tmp_path, monkeypatch, buyer_shares):
+    other = find_others(monkeypatch)[0]
     environment = hide_pythons(tmp_path) | publish(tmp_path, other)
     with trading(tmp_path / "nodes", environment, buyer_shares=buyer_shares) as (buyer, seller):
         if buyer_shares:

@@ -156,9 +156,9 @@ def test_a_repeated_entry_keeps_the_consent_and_the_id():
 
 
 @pytest.mark.full
-def test_the_promise_is_that_of_a_node_on_the_other_python():
+def test_the_promise_is_that_of_a_node_on_the_other_python(monkeypatch):
     code = "from node.native.promise import *; print(VERSION, SPECIFICATION, end='')"
-    for other in find_others():
+    for other in find_others(monkeypatch):
         spec = make_spec(copy_entry_for(NATIVE, other))
         told = subprocess.check_output([other.executable, "-c", code], text=True)
         assert told == f"{spec.version} {spec.specification}"
