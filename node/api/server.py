@@ -34,6 +34,7 @@ from node.api.handlers.telemetry import TelemetryHandlers
 from node.api.handlers.tokens import TokenHandlers
 from node.api.handlers.upgrades import UpgradeHandlers
 from node.api.handlers.views import ViewHandlers
+from node.api.hang_ups import handle_hang_ups
 from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
 from node.api.model_errors import ModelErrors
@@ -234,7 +235,8 @@ class Api:
         config.errorlog = logger
         config.loglevel = "WARNING"
         async with trio.open_nursery() as nursery:
-            await nursery.start(_with_shutdown_trigger(self._stopping.wait), app, config)
+            serve_until_stop = _with_shutdown_trigger(self._stopping.wait)
+            await nursery.start(serve_until_stop, handle_hang_ups(app), config)
             # Hypercorn makes the socket inheritable for its own worker processes, which are not
             # used here. The processes that run tasks must not inherit it.
             os.set_inheritable(descriptor, False)

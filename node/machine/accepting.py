@@ -1,14 +1,13 @@
 """Makes this process's listeners stop accepting connections while file descriptors are scarce.
 
 Libraries create the listeners (trio's, inside py-libp2p and Hypercorn), so this module patches one
-method of trio and one of Hypercorn.
+method of trio.
 """
 
 import socket
 from typing import Any
 
 import trio
-from hypercorn.trio.tcp_server import TCPServer
 
 from node.machine import open_files
 
@@ -19,7 +18,6 @@ need more, so that they cannot lock peers out.
 """
 
 _original_accept = trio.SocketListener.accept
-_original_read_data = TCPServer._read_data
 _client_listeners: set[Any] = set()
 
 
@@ -27,7 +25,6 @@ def install(client_listener: socket.socket) -> None:
     """Patch all listeners of this process. `client_listener` is the local API's."""
     _client_listeners.add(client_listener.getsockname())
     trio.SocketListener.accept = _accept_when_descriptors_free  # type: ignore[method-assign]
-    TCPServer._read_data = _read_to_end  # type: ignore[method-assign]
 
 
 async def _accept_when_descriptors_free(self: trio.SocketListener) -> trio.SocketStream:
@@ -35,9 +32,3 @@ async def _accept_when_descriptors_free(self: trio.SocketListener) -> trio.Socke
     is_for_clients = self.socket.getsockname() in _client_listeners
     await open_files.wait_for_room(CLIENTS_KEPT if is_for_clients else PEERS_KEPT)
     return await _original_accept(self)
-
-
-async def _read_to_end(self: TCPServer) -> None:
-    """End a connection once its client closes it; Hypercorn would keep it for the idle timeout."""
-    await _original_read_data(self)
-    await self.idle_task.stop()

@@ -10,6 +10,7 @@ from starlette.responses import StreamingResponse
 from node.api.http import HttpRules
 from node.api.relay import CancellableResponse
 from node.api.server import bind
+from node.problem import Problem
 from tests.waiting import until
 
 EVIL = {
@@ -162,3 +163,45 @@ async def test_a_stream_over_http_1_0_ends_by_closing(served, nursery, make_resp
             await stream.send_all(b"GET / HTTP/1.0\r\n\r\n")
             with trio.fail_after(10):
                 assert b"".join([part async for part in stream]).endswith(b"one two")
+
+
+async def serve_stream(served, nursery, produce):
+    """Ask for the stream that `produce` writes, and return the connection after its first piece."""
+
+    async def app(scope, receive, send):
+        response = CancellableResponse(produce, "text/plain")
+        await (response if scope["type"] == "http" else served.api.app)(scope, receive, send)
+
+    listener = bind("127.0.0.1", 0)
+    address = listener.getsockname()
+    await nursery.start(served.api._run_server, HttpRules(app), listener)
+    stream = await trio.open_tcp_stream(*address)
+    await stream.send_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n")
+    received = b""
+    while b"one " not in received:
+        received += await stream.receive_some()
+    return stream
+
+
+async def test_a_hang_up_stops_a_silent_stream(served, nursery):
+    stopped = trio.Event()
+
+    async def produce(writer):
+        try:
+            await writer.write(b"one ")
+            await trio.sleep_forever()
+        finally:
+            stopped.set()
+
+    await (await serve_stream(served, nursery, produce)).aclose()
+    await until(stopped.is_set)
+
+
+async def test_an_aborted_stream_closes_its_connection_without_a_last_chunk(served, nursery):
+    async def produce(writer):
+        await writer.write(b"one ")
+        raise Problem("failed", "the seller has gone")
+
+    async with await serve_stream(served, nursery, produce) as stream:
+        with trio.fail_after(10):
+            assert b"0\r\n" not in b"".join([part async for part in stream])

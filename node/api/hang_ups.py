@@ -1,0 +1,49 @@
+"""Ends a request when its client hangs up, and a connection when its response cannot go on.
+
+Hypercorn keeps both open, for clients that close only their own direction. Here a hang-up must stop
+a paid model and its bill at once, and a closed connection is the only sign of an aborted stream.
+"""
+
+from contextlib import suppress
+
+import h11
+from hypercorn.events import Closed
+from hypercorn.protocol.events import Event, StreamClosed
+from hypercorn.protocol.h11 import H11Protocol
+from hypercorn.trio.tcp_server import TCPServer
+from hypercorn.utils import ClientDisconnectedError
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+_read_data = TCPServer._read_data
+_stream_send = H11Protocol.stream_send
+
+
+def handle_hang_ups(app: ASGIApp) -> ASGIApp:
+    """Patch Hypercorn, and wrap `app`, which then learns of a hang-up only by `receive`."""
+    TCPServer._read_data = _read_to_end  # type: ignore[method-assign]
+    H11Protocol.stream_send = _send_or_close  # type: ignore[method-assign]
+
+    async def wrapped(scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_if_connected(message: Message) -> None:
+            with suppress(ClientDisconnectedError):  # a handler must still record its change
+                await send(message)
+
+        # From version 2.4 on, Starlette would count on that error.
+        asgi = {**scope["asgi"], "spec_version": "2.3"}
+        await app({**scope, "asgi": asgi}, receive, send_if_connected)
+
+    return wrapped
+
+
+async def _read_to_end(self: TCPServer) -> None:
+    await _read_data(self)
+    await self.protocol.handle(Closed())
+
+
+async def _send_or_close(self: H11Protocol, event: Event) -> None:
+    connection = self.connection
+    is_reusable = connection.our_state is h11.DONE and connection.their_state is h11.DONE
+    await _stream_send(self, event)
+    if isinstance(event, StreamClosed) and not is_reusable:
+        await self.can_read.set()
+        await self.send(Closed())
