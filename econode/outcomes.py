@@ -397,8 +397,8 @@ class OpenTask:
         return dispute, None
 
     def _make_not_accepted_error(self, task: str, price: int) -> NotAccepted:
-        payment = _TOO_LATE if self.is_judged_late else "and not paid"
-        detail = f"the result was not accepted, {payment}"
+        payment = _TOO_LATE if self.is_judged_late else "so its price is burned"
+        detail = f"the result of {self.executor} was not accepted, {payment}"
         return NotAccepted(task, detail, self.executor, price)
 
     def _make_dispute_error(

@@ -122,6 +122,7 @@ def _has_network_tests(path: Path) -> bool:
     return _is_network(path) or "mark.networks" in (TESTS / path).read_text()
 
 
+@cache
 def _is_network(path: Path) -> bool:
     is_listed = any(map(path.is_relative_to, NETWORK_FOLDERS)) or path.as_posix() in NETWORK_FILES
     return is_listed or path.name.endswith("_on_nodes.py")

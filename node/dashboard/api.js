@@ -47,7 +47,7 @@ function headers(more) {
 
 async function request(path, options) {
   const response = await fetch(`.${path}`, { ...options, cache: "no-store", headers: headers(options?.headers) }).catch(() => {
-    throw new Error("the node does not answer");
+    throw new Error("the node does not answer; if it has stopped, run econode up");
   });
   if (!response.ok) {
     const problem = await response.json().catch(() => ({}));

@@ -41,7 +41,7 @@ function taskAuction(store, { time_ms, fact }) {
   const bids = fact.bids.toSorted((a, b) => (b.bidder === fact.winner) - (a.bidder === fact.winner) || a.price - b.price);
   return entry(`${fact.task}/${fact.round}`,
     [h("b", {}, "Task"), " ", task(fact.task), capability ? [" of ", foreign(store.nameCapability(capability))] : null],
-    time_ms, [fact.winner], `${explainTask(bids)}; it is paid ${credits(fact.price)}`, table("Bids", [
+    time_ms, [fact.winner], `${explainTask(bids)}; its price is ${credits(fact.price)}`, table("Bids", [
       ["bidder", (bid) => bidder(bid.bidder, bid.bidder === fact.winner)], ["credits", (bid) => credits(bid.price), true],
       ["bid's weight", (bid) => score(bid.weight_ppm), true],
     ], bids, "", (bid) => bid.bidder));

@@ -17,7 +17,7 @@ function sellerTable(sellers) {
   const hasWork = sellers.some((seller) => seller.delivered);
   return table("Its sellers, the busiest first", [
     ["seller", (seller) => account(seller.peer_id)],
-    ["price", (seller) => (seller.is_offering ? price(seller.price) : "has left"), true],
+    ["price", (seller) => (seller.is_offering ? price(seller.price) : "no offer"), true],
     ["your work", (seller) => (hasWork ? percent(seller.share_ppm) : null), true],
     ["record", (seller) => seller.record],
   ], sellers, "", (seller) => seller.peer_id);

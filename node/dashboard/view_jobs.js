@@ -131,7 +131,7 @@ function failedInputs(store, job, chosen) {
     ], response.inputs, "None of them has run.", (input) => `input ${input.index}`),
     unlisted > 0 ? h("p", { class: "soft" }, `And ${credits(unlisted)} more: `, h("code", {}, `econode job show ${job.id.slice(0, 12)}`)) : null,
     job.detached ? null : h("p", { class: "soft" }, "Their output went to the terminal that ran the sweep."),
-    h("p", {}, job.redone_by ? why(job) : told(RESUME_ADVICE))];
+    job.state === "running" ? null : h("p", {}, job.redone_by ? why(job) : told(RESUME_ADVICE))];
 }
 
 /** The log of a single command, or of one `input` of a sweep. */

@@ -32,8 +32,12 @@ export async function market(store) {
     ], open, "no task waits for bids", (row) => row.id)))];
 }
 
+/** The lowest and the highest of some prices. */
+function span(prices) {
+  return prices.length ? [...new Set([Math.min(...prices), Math.max(...prices)].map(price))].join(" to ") : null;
+}
+
 function directTable(prices) {
-  const span = (values) => (values.length ? [...new Set([Math.min(...values), Math.max(...values)].map(price))].join(" to ") : null);
   return table("Prices", [
     ["work", (row) => (row.kind === "model" ? ["model ", foreign(row.name)] : `${row.kind}s`)],
     ["sellers ask", (row) => span(row.asks), true], ["your recent awards", (row) => span(row.recent), true],
@@ -46,8 +50,7 @@ function marketTable(store) {
   const now = store.status.agreed_time_ms;
   return table("What is offered, by whom, and at what price", [
     ["capability", (row) => link(`market/${row.capability}`, store.nameCapability(row.capability))],
-    ["posted price", (row) => credits(row.price), true], ["mean of awards", (row) => credits(row.mean), true],
-    ["awards", (row) => credits(row.awards), true],
+    ["posted price", (row) => credits(row.price), true], ["recent awards", (row) => span(row.recent), true],
     ["", (row) => (row.halted_until_ms > now
       ? h("span", { class: "warn" }, `halted until ${time(row.halted_until_ms)}`) : null)],
     ["most resources", (row) => offers.get(row.capability)?.resources || null],
@@ -92,8 +95,8 @@ export async function marketDetail(store, id) {
   const now = { now_ms: store.status.agreed_time_ms };
   const halted = item.halted_until_ms > store.status.agreed_time_ms;
   return [h("h1", {}, "Market of ", foreign(store.nameCapability(id))), h("div", { class: "grid" },
-    panel("Now", figures([["posted price", credits(item.price)], ["mean of awards", credits(item.mean)],
-      ["awards", item.awards], ["agents", item.agents],
+    panel("Now", figures([["posted price", credits(item.price)], ["recent awards", span(item.recent)],
+      ["agents", item.agents],
       ["halt", halted ? `until ${time(item.halted_until_ms)}` : "none"]]), h("p", { class: "id soft" }, id)),
     panel("Offered by", h("p", {}, (store.capabilities.find((each) => each.id === id)?.agents ?? [])
       .flatMap((peer) => [account(peer), " "]))),

@@ -81,9 +81,9 @@ function concerns(store, own, jobs, unfetched, polls) {
   return items.length ? h("ul", { class: "plain concerns" }, items) : h("p", { class: "good" }, "Nothing needs your attention.");
 }
 
-/** A single command that nobody detached has told its failure to whoever ran it. The table of jobs still has it. */
-function wasWatched({ kind, total, detached, foreign: isOthers }) {
-  return kind === "exec" && total === 1 && !detached && !isOthers;
+/** A single command that nobody detached, or a refused sweep, has told its failure to whoever ran it. The table of jobs still has it. */
+function wasWatched({ kind, total, ran_on, detached, foreign: isOthers }) {
+  return kind === "exec" && (total === 1 || !ran_on.length) && !detached && !isOthers;
 }
 
 /** The title and the text of the concern about a job with failures. */
@@ -91,7 +91,7 @@ function describeFailure(job) {
   const { kind, total, failed, name, reason } = job;
   if (kind === "exec" && total === 1) return ["A command failed:", [foreign(name), reason ? [", ", told(reason)] : null]];
   return ["Inputs failed:", [`${credits(failed)} in the job `, foreign(name),
-    isSweep(job) ? [". ", told(RESUME_ADVICE)] : reason ? [". The last: ", told(reason)] : ". The program that ran it was told why."]];
+    isSweep(job) ? [". ", job.state === "running" ? "The others still run." : told(RESUME_ADVICE)] : reason ? [". The last: ", told(reason)] : ". The program that ran it was told why."]];
 }
 
 function money(own) {

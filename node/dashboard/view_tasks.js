@@ -127,7 +127,7 @@ function bidTable(items) {
     const billed = fact.kind === "metered" && rows.get(`${fact.round} ${fact.party}`);
     if (billed && billed.said === "won") billed.paid = fact.price;
   }
-  return table("Bids are shown once they are revealed; the winner is paid the second-best bid", [
+  return table("Bids are shown once they are revealed", [
     ["round", (row) => row.round, true], ["bidder", (row) => account(row.bidder)],
     ["bid", (row) => credits(row.price) ?? row.said, true], ["result", (row) => state(row.said)],
     ["paid", (row) => credits(row.paid), true], ["entry", (row) => entry(row.position), true],

@@ -183,7 +183,7 @@ def test_a_detached_command_is_followed_to_its_fetch(lab, buyer, open_page, tmp_
     page.get_by_role("heading", name="Account ").wait_for()
 
 
-def test_a_sweeps_failed_inputs_are_listed_until_it_is_resumed(lab, open_page, tmp_path):
+def test_a_sweeps_failed_inputs_are_listed_until_it_is_resumed(lab, buyer, open_page, tmp_path):
     user = User(lab, tmp_path)
     (tmp_path / "list.txt").write_text("fine\n<b>odd\n")
     script = 'echo "log of $0"; test "$0" = fine || test -e "$0" || exit 7'
@@ -207,8 +207,10 @@ def test_a_sweeps_failed_inputs_are_listed_until_it_is_resumed(lab, open_page, t
 
     show(page, "Overview")
     (tmp_path / "<b>odd").touch()
+    record = buyer.ask("GET", "/v1/standings")["standings"][0]["summary"]
     said = user.type("exec", "-y", "--resume", "--after-edit", "keep", *words)[1]
     concern.wait_for(state="detached")
+    assert buyer.ask("GET", "/v1/standings")["standings"][0]["summary"] == record
     assert "(ran 1 here)" in said
     newest = page.get_by_role("region", name="Jobs", exact=True).locator("tbody tr").first
     assert newest.locator("[data-title=on]").inner_text() == "this machine"
@@ -267,7 +269,7 @@ def test_an_agent_is_seen_with_its_price_record_and_share_of_the_work(lab, buyer
     assert cells[1:] == ["6", "100\u00a0%", "2 right, 1 wrong for you"]
     assert market.locator(".shares rect").count() == 3
     assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
-    market.get_by_text("has left").wait_for()
+    market.get_by_text("no offer").wait_for()
 
 
 @pytest.mark.full

@@ -15,6 +15,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from devnet import first_market
 from node.client import client
 from node.home.folder import Home
 from node.ledger.audit.verify import verify_ledger
@@ -135,7 +136,8 @@ def test_ctrl_c_in_the_middle_leaves_no_process(job, tmp_path):
         requester = Home(folder / "node-1")
         wait_until(lambda: len(list(folder.glob("node-*/node.json"))) == 4, "four nodes are up")
         with client.connect(requester) as node:
-            wait_until(lambda: node.tasks("settled").tasks, "the job has begun")
+            before = first_market.ORDERS + 1
+            wait_until(lambda: len(node.tasks("settled").tasks) > before, "the job has begun")
         children = psutil.Process(process.pid).children(recursive=True)
         assert len(children) >= 4
         process.send_signal(signal.SIGINT)

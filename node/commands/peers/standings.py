@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from econode.text.peer_names import format_peer_name
 from node.commands.common import render_table
 
 if TYPE_CHECKING:
@@ -33,7 +34,7 @@ def render_markets(markets: Sequence[CapabilityMarket]) -> list[str]:
     rows = [
         (
             "" if number else market.capability,
-            seller.name or seller.peer_id,
+            format_peer_name(seller.peer_id, seller.name) if seller.name else seller.peer_id,
             _describe_price(seller),
             _format_score(seller.share_ppm) if seller.delivered else "none",
             seller.record,

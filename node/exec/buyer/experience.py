@@ -63,8 +63,10 @@ class Experience:
         return list(islice(timed, _TIMED_JOBS_MAX))
 
     def note_outcome(self, job: TrackedJob, seller: bytes, outcome: Outcome, price: int) -> None:
-        """Rate a seller. A program's own failure, or a limit that it has met, counts for nobody."""
-        if outcome.is_lost or outcome.exit_code is not None:
+        """Rate a seller. A program's own failure, or a limit that it has met, counts for nobody.
+        Nor does a part in a sweep that has ended without an input."""
+        was_idle = outcome.tally is not None and not (outcome.tally.done or outcome.tally.failed)
+        if outcome.is_lost or (outcome.exit_code is not None and not was_idle):
             self._buyer.scout.note_outcome(seller, not outcome.is_lost, price)
         if outcome.exit_code == 0 and not outcome.is_lost:
             job.record.core_ms = outcome.core_ms
