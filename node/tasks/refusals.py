@@ -75,7 +75,7 @@ EXPLAINED = {
             "no other node with a sufficient bond (security deposit) offers that capability (kind"
             " of task)"
         ),
-        "see `econode directory find`, and the genesis for bond_min",
+        "a node does not hire itself; see `econode directory find`, and the genesis for bond_min",
     ),
     "offered_otherwise": (
         "this kind of task is offered only with another method of verifying results",

@@ -47,7 +47,7 @@ def arrange_absence(
 
 def _describe_cover(lasts_ms: int | None) -> str:
     if lasts_ms is None or lasts_ms > 6.5 * DAY_MS:
-        return "the job is covered for a week"
+        return "credits for a week of the job are set aside, and the unused ones return"
     minutes = lasts_ms // 60_000
     span = format_count(minutes // 60, "hour") if minutes > 120 else format_count(minutes, "minute")
     return f"the cover lasts only {span} at the full rate, and then the job may wait for you"

@@ -20,6 +20,7 @@ from node.problem import Problem
 from node.schemas.views import Score
 from node.services.avoided import exclude_avoided
 from node.services.direct_scores import DirectScores
+from protocols.agents.ranking.records import AnswerCounts
 from protocols.calls.routing import CallExperience
 
 KEYS = [bytes([number]) * 32 for number in range(AVOIDED_MAX + 4)]
@@ -138,4 +139,10 @@ def test_a_summary_has_counts_and_words(counts, task_score_ppm, grades, has_bad_
     opinions = [Opinion(buyer, *each, 0, 0) for buyer, each in counts.items()]
     standing = SimpleNamespace(new=False, opinions=opinions, task_score_ppm=task_score_ppm)
     ratings = [SimpleNamespace(grade=grade) for grade in grades]
-    assert summarize(standing, "me", ratings, has_bad_tasks) == summary
+    assert summarize(standing, "me", AnswerCounts(), ratings, has_bad_tasks) == summary
+
+
+def test_own_verdicts_stay_in_a_summary_when_the_ledger_has_dropped_the_tasks():
+    standing = SimpleNamespace(new=False, opinions=[], task_score_ppm=9)
+    summary = summarize(standing, "me", AnswerCounts(16, 1), [], False)
+    assert summary == "16 of 17 answers right for you"
