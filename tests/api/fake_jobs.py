@@ -21,7 +21,7 @@ class FakeJobs:
         counts = None, 0, 0, len(self._tasks[id_]), 0, None
         return JobShown(id_, "job", "map", "done", *counts, 0, 0, 0, 0, None, "", "")
 
-    async def open(self, order):
+    async def open(self, order, sweep_key):
         id_ = self._ids[order.run] = hashlib.sha256((order.key or order.run).encode()).hexdigest()
         self._tasks.setdefault(id_, [])
         return self._describe(id_)

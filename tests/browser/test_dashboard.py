@@ -111,7 +111,7 @@ def test_the_market_shows_prices_variables_and_both_kinds_of_auctions(network, s
     for wanted in ("gpu-hour", "desk", "rate"):
         assert wanted in text
     auction = page.locator(".auctions > li").first
-    assert "it is paid" in auction.inner_text()
+    assert "its price is" in auction.inner_text()
     assert auction.locator("tbody tr").count() > auction.locator(".tag").count() == 1
     row.locator("a").first.click()
     page.wait_for_function(

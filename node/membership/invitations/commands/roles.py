@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 LOOK_SECONDS = 0.3
 _BOND_WAITS = (
-    "the bond is posted when the committee returns;"
+    "the deposit is made when the committee returns;"
     " if this node stops before that, run `econode share on` again"
 )
 _TASKS_HELD_MAX = 64
@@ -144,18 +144,18 @@ def keep_bond(home: Home, client: NodeClient, as_json: bool) -> None:
     if (missing := _choose_bond(home, own.free + own.bonded) - own.bonded) > 0:
         trading = client.status().trading
         if trading is not None and trading.code == "members-away":
-            hint("the bond waits for the committee; direct calls are sold meanwhile", as_json)
+            hint("the deposit waits for the committee; direct calls are sold meanwhile", as_json)
         try:
             client.bond(missing)
             hint(
-                f"posted a bond of {format_count(missing, 'credit')}, which a seller needs",
+                f"made a deposit of {format_count(missing, 'credit')}, which a seller needs",
                 as_json,
             )
         except Problem as problem:
             if problem.type == "timeout":
                 hint(_BOND_WAITS, False)
                 return
-            hint(f"no bond, so nothing is sold: {problem.detail}; {problem.remedy}", False)
+            hint(f"no deposit, so nothing is sold: {problem.detail}; {problem.remedy}", False)
 
 
 def awaits_partners(client: NodeClient) -> bool:

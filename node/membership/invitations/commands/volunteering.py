@@ -25,7 +25,7 @@ _QUESTION = """
 A network needs no single machine once four of them keep its ledger.
   When:  only after this one has run for a day without a break, and the members agree.
   Duty:  leave it running. To stop helping, at any time: econode member leave
-  Cost:  {bond} of your credits become a bond. They stay yours, and also cover sharing.
+  Cost:  {bond} of your credits become a deposit. They stay yours, and also cover sharing.
 """
 
 
