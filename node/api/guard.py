@@ -209,9 +209,6 @@ class Guard:
         """
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "lifespan":
-            await self._app(scope, receive, send)
-            return
         if scope["type"] == "websocket":
             await self(
                 _ignore_upgrade(scope),

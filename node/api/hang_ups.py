@@ -2,11 +2,13 @@
 
 Hypercorn keeps both open, for clients that close only their own direction. Here a hang-up must stop
 a paid model and its bill at once, and a closed connection is the only sign of an aborted stream.
+At a stop, Hypercorn waits only for the lifespan, so that one waits for the requests under way.
 """
 
 from contextlib import suppress
 
 import h11
+import trio
 from hypercorn.events import Closed
 from hypercorn.protocol.events import Event, StreamClosed
 from hypercorn.protocol.h11 import H11Protocol
@@ -16,21 +18,40 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 _read_data = TCPServer._read_data
 _stream_send = H11Protocol.stream_send
+_POLL_SECONDS = 0.01
 
 
 def handle_hang_ups(app: ASGIApp) -> ASGIApp:
     """Patch Hypercorn, and wrap `app`, which then learns of a hang-up only by `receive`."""
     TCPServer._read_data = _read_to_end  # type: ignore[method-assign]
     H11Protocol.stream_send = _send_or_close  # type: ignore[method-assign]
+    under_way = 0
+
+    async def serve_lifespan(receive: Receive, send: Send) -> None:
+        await receive()
+        await send({"type": "lifespan.startup.complete"})
+        await receive()
+        while under_way:  # the server's `graceful_timeout` ends them
+            await trio.sleep(_POLL_SECONDS)
+        await send({"type": "lifespan.shutdown.complete"})
 
     async def wrapped(scope: Scope, receive: Receive, send: Send) -> None:
+        nonlocal under_way
+        if scope["type"] == "lifespan":
+            await serve_lifespan(receive, send)
+            return
+
         async def send_if_connected(message: Message) -> None:
             with suppress(ClientDisconnectedError):  # a handler must still record its change
                 await send(message)
 
         # From version 2.4 on, Starlette would count on that error.
         asgi = {**scope["asgi"], "spec_version": "2.3"}
-        await app({**scope, "asgi": asgi}, receive, send_if_connected)
+        under_way += 1
+        try:
+            await app({**scope, "asgi": asgi}, receive, send_if_connected)
+        finally:
+            under_way -= 1
 
     return wrapped
 

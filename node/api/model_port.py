@@ -14,9 +14,7 @@ class ModelPort:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "lifespan":
-            await self._app(scope, receive, send)
-        elif scope["type"] == "websocket":
+        if scope["type"] == "websocket":
             await send({"type": "websocket.close"})
         elif path := find_model_path(scope):
             await self._app({**scope, "path": path, ON_MODELS_PORT: True}, receive, send)

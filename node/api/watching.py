@@ -22,9 +22,7 @@ class Watching:
         self._limiter = trio.CapacityLimiter(AT_ONCE_MAX)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "lifespan":
-            await self._app(scope, receive, send)
-        elif scope["type"] == "websocket":
+        if scope["type"] == "websocket":
             await send({"type": "websocket.close"})
         elif scope["path"] not in PATHS:
             remedy = f"this port serves only {', '.join(PATHS)}; the API has its own port"

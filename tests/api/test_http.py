@@ -5,6 +5,7 @@ import re
 import httpx
 import pytest
 import trio
+import trio.testing
 from starlette.responses import StreamingResponse
 
 from node.api.http import HttpRules
@@ -153,7 +154,7 @@ async def write_pieces(writer):
 )
 async def test_a_stream_over_http_1_0_ends_by_closing(served, nursery, make_response):
     async def app(scope, receive, send):
-        await (make_response() if scope["type"] == "http" else served.api.app)(scope, receive, send)
+        await make_response()(scope, receive, send)
 
     listener = bind("127.0.0.1", 0)
     address = listener.getsockname()
@@ -169,8 +170,7 @@ async def serve_stream(served, nursery, produce):
     """Ask for the stream that `produce` writes, and return the connection after its first piece."""
 
     async def app(scope, receive, send):
-        response = CancellableResponse(produce, "text/plain")
-        await (response if scope["type"] == "http" else served.api.app)(scope, receive, send)
+        await CancellableResponse(produce, "text/plain")(scope, receive, send)
 
     listener = bind("127.0.0.1", 0)
     address = listener.getsockname()
@@ -195,6 +195,19 @@ async def test_a_hang_up_stops_a_silent_stream(served, nursery):
 
     await (await serve_stream(served, nursery, produce)).aclose()
     await until(stopped.is_set)
+
+
+async def test_a_response_under_way_ends_although_the_server_stops(served, nursery, monkeypatch):
+    monkeypatch.setattr("node.api.server.STOP_GRACE_S", 60)
+
+    async def produce(writer):
+        await writer.write(b"one ")
+        served.api.stop()
+        await trio.testing.wait_all_tasks_blocked()
+        await writer.end(b"two")
+
+    async with await serve_stream(served, nursery, produce) as stream:
+        assert b"two" in b"".join([part async for part in stream])
 
 
 async def test_an_aborted_stream_closes_its_connection_without_a_last_chunk(served, nursery):
