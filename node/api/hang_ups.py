@@ -10,21 +10,20 @@ from contextlib import suppress
 import h11
 import trio
 from hypercorn.events import Closed
-from hypercorn.protocol.events import Event, StreamClosed
 from hypercorn.protocol.h11 import H11Protocol
 from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.utils import ClientDisconnectedError
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 _read_data = TCPServer._read_data
-_stream_send = H11Protocol.stream_send
+_maybe_recycle = H11Protocol._maybe_recycle
 _POLL_SECONDS = 0.01
 
 
 def handle_hang_ups(app: ASGIApp) -> ASGIApp:
     """Patch Hypercorn, and wrap `app`, which then learns of a hang-up only by `receive`."""
     TCPServer._read_data = _read_to_end  # type: ignore[method-assign]
-    H11Protocol.stream_send = _send_or_close  # type: ignore[method-assign]
+    H11Protocol._maybe_recycle = _recycle_or_close  # type: ignore[method-assign]
     under_way = 0
 
     async def serve_lifespan(receive: Receive, send: Send) -> None:
@@ -61,10 +60,11 @@ async def _read_to_end(self: TCPServer) -> None:
     await self.protocol.handle(Closed())
 
 
-async def _send_or_close(self: H11Protocol, event: Event) -> None:
-    connection = self.connection
-    is_reusable = connection.our_state is h11.DONE and connection.their_state is h11.DONE
-    await _stream_send(self, event)
-    if isinstance(event, StreamClosed) and not is_reusable:
+async def _recycle_or_close(self: H11Protocol) -> None:
+    if self.stream is not None:  # the request has ended, but its response may not be written yet
+        return
+    if self.connection.our_state is h11.DONE and self.connection.their_state is h11.DONE:
+        await _maybe_recycle(self)
+    else:
         await self.can_read.set()
         await self.send(Closed())

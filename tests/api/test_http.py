@@ -218,3 +218,25 @@ async def test_an_aborted_stream_closes_its_connection_without_a_last_chunk(serv
     async with await serve_stream(served, nursery, produce) as stream:
         with trio.fail_after(10):
             assert b"0\r\n" not in b"".join([part async for part in stream])
+
+
+async def test_an_early_response_is_whole_whenever_the_unread_body_ends(served, nursery):
+    async def app(scope, receive, send):
+        headers = [(b"connection", b"close")]
+        await send({"type": "http.response.start", "status": 413, "headers": headers})
+        await stream.send_all(b"x")
+        for _ in range(delay):
+            await trio.lowlevel.checkpoint()
+        await send({"type": "http.response.body", "body": b"refused"})
+
+    listener = bind("127.0.0.1", 0)
+    address = listener.getsockname()
+    await nursery.start(served.api._run_server, app, listener)
+    for delay in list(range(5)) * 10:  # noqa: B007  (`app` reads it)
+        async with await trio.open_tcp_stream(*address) as stream:
+            await stream.send_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\n\r\n")
+            received = b""
+            while not received.endswith(b"0\r\n\r\n"):
+                part = await stream.receive_some()
+                assert part, received
+                received += part

@@ -20,8 +20,11 @@ Before = Annotated[
     ),
 ]
 _SweepKey = Annotated[
-    str,
-    Query(max_length=64, description="For a sweep, a digest of its command, folder and inputs."),
+    str | None,
+    Query(
+        pattern="^[0-9a-f]{64}$",
+        description="For a sweep, a digest of its command, folder and inputs.",
+    ),
 ]
 
 
@@ -29,7 +32,7 @@ class JobHandlers(Handlers):
     """Handles the HTTP requests about jobs."""
 
     @handles(routes.OPEN)
-    async def _open(self, request: Request, sweep: _SweepKey = "") -> Response:
+    async def _open(self, request: Request, sweep: _SweepKey = None) -> Response:
         """Begin a job, or resume an earlier one."""
         order = parse(await request.body(), JobOrder)
         return answer(await self._node.services[Jobs].open(order, sweep))

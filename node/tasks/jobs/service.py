@@ -121,7 +121,7 @@ class Jobs:
                 await self._store.flush()
                 await self._store.close()
 
-    async def open(self, order: JobOrder, sweep_key: str = "") -> JobShown:
+    async def open(self, order: JobOrder, sweep_key: str | None = None) -> JobShown:
         """Begin or resume a job. Waits until the committee has executed or dropped every request
         for tasks from the job's earlier attempts, so that the job's list of tasks is complete.
         """
