@@ -11,7 +11,7 @@ import pytest
 
 from tests.placing import TESTS
 
-FILES = 4
+FILES = 6
 TESTS_PER_FILE_MAX = 6
 TIMEOUT_S_MAX = 600
 """A test that declares a longer timeout could break the time limit of CI."""
