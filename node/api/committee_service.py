@@ -30,6 +30,7 @@ from node.models.service import ModelService
 from node.monitoring.alarms import list_alarms, list_warnings
 from node.monitoring.concerns import describe_limited_address, list_concerns
 from node.monitoring.overview.holdings import list_holdings
+from node.monitoring.overview.service import Overviews
 from node.monitoring.partners.service import PartnerService
 from node.network.router.keeper import PortKeeper
 from node.network.router.outside import OutsideWatch
@@ -188,6 +189,7 @@ class CommitteeService(TaskService):
             checking=sum(me in task.verifiers for task in tasks),
             buying=sum(task.requester == me for task in tasks),
             holdings=tuple(list_holdings(self._place)),
+            awaiting=len([*self._node.services[Overviews].list_awaiting(self._place)]),
         )
 
     async def capabilities(self) -> Capabilities:

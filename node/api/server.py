@@ -34,7 +34,6 @@ from node.api.handlers.telemetry import TelemetryHandlers
 from node.api.handlers.tokens import TokenHandlers
 from node.api.handlers.upgrades import UpgradeHandlers
 from node.api.handlers.views import ViewHandlers
-from node.api.hang_ups import handle_hang_ups
 from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
 from node.api.model_errors import ModelErrors
@@ -45,6 +44,7 @@ from node.api.origins import Origins
 from node.api.problems import answer_problems
 from node.api.request_lines import RequestLines
 from node.api.rights import RightsGate
+from node.api.server_patches import patch_server
 from node.api.shortcut import Shortcut
 from node.api.unmasking import skip_masks_of_zeros
 from node.api.watching import Watching
@@ -236,7 +236,7 @@ class Api:
         config.loglevel = "WARNING"
         async with trio.open_nursery() as nursery:
             serve_until_stop = _with_shutdown_trigger(self._stopping.wait)
-            await nursery.start(serve_until_stop, handle_hang_ups(app), config)
+            await nursery.start(serve_until_stop, patch_server(app), config)
             # Hypercorn makes the socket inheritable for its own worker processes, which are not
             # used here. The processes that run tasks must not inherit it.
             os.set_inheritable(descriptor, False)

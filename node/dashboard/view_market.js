@@ -18,7 +18,7 @@ export async function market(store) {
   const [{ awards }, { standings, markets }] = await Promise.all([get("/v1/awards", { limit: AWARDS_SHOWN }), readStandings()]);
   const now = { name: (id) => store.nameCapability(id), now_ms: store.status.agreed_time_ms };
   return [h("h1", {}, "Market"), h("div", { class: "grid" },
-    wide("Agents", sellerList(markets)),
+    wide("Agents", sellerList(store, markets)),
     wide("Commands, functions and models", directTable(store.directPrices)),
     wide("Recent auctions", auctionList(store, awards, standings, AWARDS_SHOWN)),
     store.prices.size ? panel("Prices paid for tasks", lineChart("Price of awarded tasks by capability", store.prices, whole, now)) : null,

@@ -36,7 +36,7 @@ export async function overview(store) {
       machinesPanel(store),
       guests ? wide("Guests' jobs", guests) : null,
       wide("Your jobs", jobTable(store, shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null),
-      markets.length ? wide("Agents", sellerList(markets, MARKETS_SHOWN), h("p", {}, link("market", "all agents and prices"))) : null,
+      markets.length ? wide("Agents", sellerList(store, markets, MARKETS_SHOWN), h("p", {}, link("market", "all agents and prices"))) : null,
       panel("Latest auction", auctionList(store, awards, standings, 1), h("p", {}, link("market", "prices and earlier auctions"))),
       panel("Reputation", recordList(standings), reputationChart(store, standings), h("p", {}, link("accounts", "records, and who vouches for whom"))),
       panel("Credits", money(own)), panel("What you sell", selling(own, store.status)),

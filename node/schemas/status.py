@@ -53,6 +53,8 @@ class OwnTrade(Answer, frozen=True):
     buying: int
     holdings: tuple[Holding, ...] = ()
     """The parts of `bonded` and `held`, and the gifts of open invitations."""
+    awaiting: int = 0
+    """The results that wait for the owner to pay or reject them."""
 
 
 class Trading(Answer, frozen=True):

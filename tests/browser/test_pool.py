@@ -271,6 +271,16 @@ def test_an_agent_is_seen_with_its_price_record_and_share_of_the_work(lab, buyer
     assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
     market.get_by_text("no offer").wait_for()
 
+    def be_offline(route):
+        status = route.fetch().json()
+        status["partners"]["partners"][0]["online"] = False
+        route.fulfill(json=status)
+
+    assert market.get_by_text("offline").count() == 0
+    page.route("**/v1/status?*", be_offline)
+    page.reload()
+    market.get_by_text("offline").wait_for()
+
 
 @pytest.mark.full
 def test_an_invitation_is_paid_once_although_its_response_is_lost(buyer, open_page):

@@ -224,6 +224,19 @@ async def test_a_stream_outlives_the_node(door, buyer, network, held):
 
 
 @on_asyncio
+async def test_a_task_outlives_a_hang_up_and_the_door_prints_no_error(door, buyer, network, held):
+    async with connect(door, buyer.secret) as client:
+        events = client.send_message(ask("wait", "hold"))
+        task = (await anext(events)).task
+        wait_until((held / "begun").exists, "somebody works on it")
+        await events.aclose()
+    (held / "go").touch()
+    wait_until(lambda: read_state(network.nodes[0], task) in ("delivered", "settled"), "a result")
+    assert door.stop() == 0
+    door.start()
+
+
+@on_asyncio
 async def test_a_task_outlives_the_node_and_the_door(door, buyer, network):
     node = network.nodes[0]
     async with connect(door, buyer.secret, polling=True, streaming=False) as client:

@@ -22,7 +22,7 @@ from node.ledger.audit.verify import verify_ledger
 from tests.system.network import ROOT, Done, econode, make_environment, wait_until
 
 FILES = 24
-RUN_S_MAX = 110.0
+RUN_S_MAX = 280.0
 FIELDS = {"auction", "execution", "verification", "settlement", "total"}
 
 

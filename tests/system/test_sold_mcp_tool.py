@@ -114,7 +114,7 @@ def test_a_notification_cancels_its_own_clients_task(network, folder):
         return session, response
 
     def count(state):
-        return sum(task["state"] == state for task in http.get("/v1/tasks").json()["tasks"])
+        return len(http.get("/v1/tasks", params={"state": state}).json()["tasks"])
 
     url = node.client.info.api_url
     with httpx.Client(base_url=url, headers=headers, timeout=60, trust_env=False) as http:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -95,6 +96,10 @@ def _list_concerns(state: Status) -> list[tuple[str, str]]:
 
     concerns = list_concerns(state)
     rows = [("halted", tell_halt(halt)) for halt in state.halts]
+    if state.own and state.own.awaiting:
+        results = format_count(state.own.awaiting, "result")
+        listing = complete_commands("econode task list --state delivered")
+        rows.append(("to judge", f"{results}, paid in full unless you answer: {listing}"))
     for kind, label in (("address", "address"), ("warning", "warning"), ("alarm", "ALARM")):
         rows += [
             (label, "; ".join(filter(None, (concern.text, concern.remedy))))

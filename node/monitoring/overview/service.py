@@ -55,7 +55,7 @@ class Overviews:
             for place, reader in zip(places, readers, strict=True)
             for task, time_ms in reader.tally.failed.items()
         ]
-        awaiting = [task for place in places for task in self._list_awaiting(place)]
+        awaiting = [task for place in places for task in self.list_awaiting(place)]
         gaps = [await reader.find_complete_since_ms() for reader in readers]
         return Overview(
             free=free,
@@ -87,7 +87,7 @@ class Overviews:
             unclaimed[category] += count_unclaimed(self._node, tab)
         return unclaimed
 
-    def _list_awaiting(self, place: Place) -> Iterator[_RankedTask]:
+    def list_awaiting(self, place: Place) -> Iterator[_RankedTask]:
         """Yield the tasks whose results wait for the owner to accept or reject them. Tasks of a
         running `map` or Executor are left out, since that program accepts their results itself.
         """

@@ -279,6 +279,7 @@ def test_a_payment_rates_only_what_its_buyer_has_judged(bazaar, node):
     blind, judged = node.submit("paid", "a"), node.submit("paid", "b")
     for task in (blind, judged):
         wait_until(lambda task=task: node.task(task)["state"] == "delivered", "a result", 60)
+    assert bazaar.lab.type(BUYER, "status")["own"]["awaiting"] >= 2
     node.ask("POST", f"/v1/tasks/{blind}/answer", body={"paid_ppm": 1_000_000})
     assert bazaar.read_counts("paid") == {"bob": (0, 0)}
     bazaar.lab.type(BUYER, "task", "accept", judged)

@@ -1,8 +1,8 @@
-"""Ends a request when its client hangs up, and a connection when its response cannot go on.
+"""Changes when Hypercorn ends requests and connections.
 
-Hypercorn keeps both open, for clients that close only their own direction. Here a hang-up must stop
-a paid model and its bill at once, and a closed connection is the only sign of an aborted stream.
-At a stop, Hypercorn waits only for the lifespan, so that one waits for the requests under way.
+- A client's hang-up ends its request, since that must stop a paid model and its bill at once.
+- An aborted response closes its connection, which is the client's only sign of it.
+- A stop waits for the requests under way. Hypercorn itself waits only for the lifespan.
 """
 
 from contextlib import suppress
@@ -20,7 +20,7 @@ _maybe_recycle = H11Protocol._maybe_recycle
 _POLL_SECONDS = 0.01
 
 
-def handle_hang_ups(app: ASGIApp) -> ASGIApp:
+def patch_server(app: ASGIApp) -> ASGIApp:
     """Patch Hypercorn, and wrap `app`, which then learns of a hang-up only by `receive`."""
     TCPServer._read_data = _read_to_end  # type: ignore[method-assign]
     H11Protocol._maybe_recycle = _recycle_or_close  # type: ignore[method-assign]
