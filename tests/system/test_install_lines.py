@@ -44,7 +44,8 @@ def paste(owner, line, folder, **more):
     return done.stdout.decode()
 
 
-SQUARES = """import time
+SQUARES = """# python
+import time
 import econode
 
 def square(number):
