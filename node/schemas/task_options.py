@@ -108,9 +108,10 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     needs: dict[str, Written] | None = None
     avoid: tuple[str, ...] = ()
     tolerance: Tolerance | None = None
-    will_judge: bool = False
-    wrong_cost: WrongCost | None = None
-    retries: Annotated[int, msgspec.Meta(ge=0, le=RETRIES_MAX)] = 0
+    # Left out unless given: a node of 0.7.0 refuses them, and they would change a batch's key.
+    will_judge: bool | msgspec.UnsetType = msgspec.UNSET
+    wrong_cost: WrongCost | msgspec.UnsetType | None = msgspec.UNSET
+    retries: Annotated[int, msgspec.Meta(ge=0, le=RETRIES_MAX)] | msgspec.UnsetType = msgspec.UNSET
 
     def get_verification(self) -> Verification | None:
         if self.verification:

@@ -28,7 +28,7 @@ _Origin = Annotated[
 ]
 
 
-class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
+class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A request to create an API access token, optionally with an expiry and a spending limit.
 
     It expires after `duration_ms`, or never. It may spend `limit` credits per `period`, or in total

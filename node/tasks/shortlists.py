@@ -54,7 +54,8 @@ class TaskSketch(NamedTuple):
 
     @property
     def demand(self) -> OrderDemand:
-        return make_demand(self.items, self.options.will_judge, self.options.wrong_cost)
+        wrong_cost = None if self.options.wrong_cost is msgspec.UNSET else self.options.wrong_cost
+        return make_demand(self.items, bool(self.options.will_judge), wrong_cost)
 
 
 class _Ask(NamedTuple):

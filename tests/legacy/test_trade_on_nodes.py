@@ -103,3 +103,19 @@ def test_an_old_buyer_pays_the_price_that_a_function_sets(pair, tmp_path):
         pair.wait_offer("ann", "dear", pair.get("bob", "status")["peer_id"])
         assert pair.run_python("ann", "-c", TASK_AND_CALL, "dear").split() == ["2", "3"]
     assert 300 in [task["price"] for task in pair.get("ann", "tasks")["tasks"]]
+
+
+def test_todays_commands_work_with_a_running_node_of_that_release(pair):
+    def type_new(*words):
+        return pair.run_python("ann", "-m", "node.cli", *words)
+
+    with ExitStack() as stack:
+        serve(pair, stack, "bob", "--command", "wc -c", "--name", "letters")
+        pair.wait_offer("ann", "letters", pair.get("bob", "status")["peer_id"])
+        stack.callback(pair.releases.update, dict(pair.releases))
+        pair.releases["ann"] = pair.releases["bob"]
+        assert "letters" in type_new("task", "plan", "--capability", "letters")
+        submit = "task", "submit", "--capability", "letters", "--input", "a.txt", "--wait"
+        assert "1" in type_new(*submit).split()
+        type_new("token", "new", "app", "--may", "read")
+        type_new("status")

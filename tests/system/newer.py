@@ -13,7 +13,7 @@ from tests.system.network import ROOT
 RELEASE = "99.1.0"
 PACKAGES = ("econode", "identity", "crdt", "protocols", "node", "devnet")
 NEXT = SUPPORTED + 1
-VERSION = f'    Version({NEXT}, "twice the fee, and transfers with a note"),\n'
+VERSION = f'    RulesVersion({NEXT}, "twice the fee, and transfers with a note"),\n'
 TWICE = f"books.parameters.operation_fee * (1 + (books.semantics >= {NEXT}))"
 PATCHES = {
     "econode/version.py": [

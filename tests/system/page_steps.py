@@ -113,6 +113,19 @@ def meet_bob(desk, _):
     desk.home = desk.folder / "ann"
 
 
+@before('node.run("move"')
+def sell_a_move(desk, town):
+    desk.prelude += (
+        "from dataclasses import dataclass\n@dataclass\nclass Point:\n    x: int\n    y: int\n"
+    )
+
+    def move(point: dict[str, int]) -> dict[str, int]:
+        return {axis: value + 1 for axis, value in point.items()}
+
+    desk.stack.enter_context(econode.capability(move).offered(town.nodes[1].home.path))
+    wait_until(lambda: count_sellers(town, "move"), "the offer")
+
+
 @before("econode peers --avoid bob")
 def name_bob(desk, town):
     desk.type(f"econode name set bob {town.nodes[1].peer_id}")

@@ -20,7 +20,8 @@ PAGES = [
     and page.stem not in _GENERATED
     and not page.name.startswith("protocol")  # formats
 ]
-BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.M | re.S)
+BLOCK = re.compile(r"^ *```([^\n]*)\n(.*?)^ *```", re.M | re.S)
+"""A block with a title is a file, and its language is then none of those that are run."""
 PROGRAMS = (
     "econode|make|docker|kubectl|curl|python3?|clang|ssh|sudo|systemctl|useradd|cp|install|"
     "[A-Z_]+=.*"

@@ -30,6 +30,10 @@ async def take(self, prefix):
     return b"asked"
 
 
+async def take_and_explain(self, prefix):
+    return await take(self, prefix), "", ""
+
+
 if __name__ == "__main__":
-    TaskService.result = take
+    TaskService.result, TaskService.explain_result = take, take_and_explain
     main()

@@ -7,6 +7,7 @@ import pytest
 from econode.client.caller import ApiCaller
 from econode.errors import NoAnswer, Refused
 from econode.tasks.feeder import Feeder
+from node.tasks.commands.verdicts import SubmissionTerms, make_options
 from node.tasks.commands.wait import TaskProgressWatcher
 
 
@@ -135,3 +136,8 @@ def test_the_note_of_an_earlier_release_is_resumed(running, submit, tmp_path, mo
     note.rename(note.with_suffix("." + "0" * 32)).write_text(f"cut 0 3 each\n\n{mark} {task}\n")
     assert "resuming 1 of 3" in running.run(*submit, "--force").err
     assert (read_results(tmp_path)["1"], count_tasks(running)) == ("TEXT 1", 5)
+
+
+def test_a_batchs_key_is_that_of_earlier_releases():
+    terms = SubmissionTerms("wörds", 5, None, make_options({"lease": "1s"}, votes="3-5"), None)
+    assert hashlib.sha256(ascii(terms).encode()).hexdigest().startswith("fe1bf8fc63c5a43d")

@@ -183,6 +183,7 @@ def submit(
     checking = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
+    judging = {"retries": retries or None, "wrong_cost": wrong_cost}
     options = make_options(
         times,
         **checking,
@@ -190,8 +191,7 @@ def submit(
         **pay,
         checks=checks,
         tolerance=tolerance,
-        retries=retries,
-        wrong_cost=wrong_cost,
+        **{name: value for name, value in judging.items() if value is not None},
         **parse_placement(needs, avoid),
     )
     terms = SubmissionTerms(

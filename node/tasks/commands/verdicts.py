@@ -270,6 +270,19 @@ class SubmissionTerms(NamedTuple):
     """The committee whose credits pay, where one was named."""
     sealed: bool = False
 
+    def __repr__(self) -> str:
+        """A stored batch's key is a digest of this text, so it must never change. Otherwise an
+        interrupted batch would be paid again after an upgrade."""
+        from msgspec import UNSET
+        from msgspec.structs import asdict
+
+        given = (f"{name}={x!r}" for name, x in asdict(self.options).items() if x is not UNSET)
+        return (
+            f"Terms(capability={self.capability!r}, budget={self.budget!r},"
+            f" duration_ms={self.duration_ms!r}, options=TaskOptions({', '.join(given)}),"
+            f" funded_by={self.funded_by!r}, sealed={self.sealed!r})"
+        )
+
 
 def parse_deadline(text: str | None) -> int | None:
     """Parse `--deadline` into milliseconds; None if it was not given. Raises Problem."""
