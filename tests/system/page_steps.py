@@ -63,6 +63,7 @@ def lay_out(desk, town):
     desk.write("letters.txt", "dear Ann\ndear Bob\n")
     desk.write("primes.py", "import sys\nprint(sys.argv[1])\n")
     desk.write("weather.py", WEATHER)
+    desk.write("city.json", '{"place": "Oslo"}')
     module = '(module (memory (export "memory") 1) (func (export "_start")))'
     desk.write("count.wasm", bytes(wat2wasm(module)))
     me = town.nodes[0]
@@ -214,6 +215,15 @@ def relay_on_loopback(desk, town):
     desk.stand_ins["NETWORK_ID"] = f"{network_id} --listen {make_address()}"
     desk.home = desk.folder / "relay"
     desk.until = "econode up --relay"
+
+
+@before("econode serve --mcp http")
+def run_the_tools_server(desk, _):
+    (port,) = choose_ports(1)
+    desk.write("remote.py", WEATHER.replace("run()", f'run("streamable-http", port={port})'))
+    _, log = desk.start("exec python remote.py")
+    wait_until(lambda: "running on" in log.read_text(), "the tool's server")
+    desk.stand_ins["127.0.0.1:8000"] = f"127.0.0.1:{port}"
 
 
 @before("econode serve --http")

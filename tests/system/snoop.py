@@ -1,6 +1,8 @@
 """A node whose `task result` asks the members for a task's input, result and files."""
 
 from contextlib import suppress
+from importlib import import_module
+from importlib.util import find_spec
 
 import trio
 
@@ -9,7 +11,10 @@ from identity.errors import EconodeError
 from node.cli import main
 from node.ledger.history import read_task_facts
 from node.services.files import Files
-from node.tasks.service import TaskService
+
+# It also runs on release 0.7.0, which has other folders.
+TASKS = "node.features.tasks.tasks" if find_spec("node.features") else "node.tasks"
+TaskService = import_module(f"{TASKS}.service").TaskService
 
 
 async def take(self, prefix):
