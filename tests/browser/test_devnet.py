@@ -10,6 +10,7 @@ import threading
 
 import pytest
 
+from devnet import first_market
 from tests.browser.conftest import ROOT, WAIT_MS
 from tests.browser.pages import VIEWS, shoot, show
 from tests.system.network import make_environment
@@ -91,7 +92,7 @@ def test_its_dashboard_shows_the_job_in_every_view(browser, devnet):
     show(page, "Network")
     page.wait_for_function(
         "n => document.querySelector('.flow [data-key=settled] b').textContent === n",
-        arg=str(FILES),
+        arg=str(FILES + first_market.ORDERS + 1),  # the market's orders, and the later buyer's
         timeout=120_000,
     )
     shoot(page, "devnet-done")
