@@ -53,7 +53,11 @@ SERVER = Path(__file__).parents[1] / "serving" / "mcp_server.py"
             1,
             "the MCP server has no tool sub",
         ),
-        (("--mcp", f"{sys.executable} {SERVER}", "--tool", "add"), 1, "a JSON object with a, b"),
+        (
+            ("--mcp", f"{sys.executable} {SERVER}", "--tool", "add", "--sample", str(SERVER)),
+            1,
+            "a JSON object with a, b",
+        ),
         (("--a2a", "ftp://127.0.0.1/"), 1, "is not an http:// or https:// URL"),
         (("--a2a", "ftp://127.0.0.1/", "--judge", "x"), 2, "cannot have a judge"),
         (("--a2a", "ftp://127.0.0.1/", "--limit", "cpu_s=5"), 1, "cannot be enforced"),
