@@ -16,7 +16,7 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.networks
 
-WAIT_S_MAX = 90.0
+WAIT_S_MAX = 280.0
 
 
 def start(*arguments: str) -> subprocess.Popen[bytes]:

@@ -35,7 +35,7 @@ def town(tmp_path):
     """The members serve; of the two other nodes the first works and the second buys."""
     town = Town(tmp_path / "town", 4, 2)
     (text,) = (text for language, text in BLOCK.findall(PAGE.read_text()) if language == "toml")
-    shown = tomllib.loads(text)["growth"] | {"peers": [node.peer_id for node in town.members]}
+    shown = tomllib.loads(text) | {"peers": [node.peer_id for node in town.members]}
     shown |= {"queue_tasks": 2, "queue_s": 1}
     roles = ["serve"] * 4 + ["work", "buy"]
     for node, role in zip([*town.members, *town.outside], roles, strict=True):
