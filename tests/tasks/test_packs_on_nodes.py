@@ -221,7 +221,7 @@ def test_accept_judges_each_item_and_only_refused_ones_go_unpaid(market, buyer):
     refused = outcomes.pop(b"250")
     assert "not accepted" in refused.detail
     assert all(result == 2 * given for given, result in outcomes.items())
-    items = buyer.task(refused.task[:64])["items"]
+    items = buyer.task(refused.task[:64])["items"] or 1  # a judged map also sends single inputs
     assert 10 <= read_free(market, buyer)[1] - burned <= 11 + items  # and the pack's bonus
 
 
@@ -294,7 +294,8 @@ def test_a_folder_of_small_files_is_packed(market, tmp_path):
     with econode.connect(node.home.path) as client:
         pack, _, number = tasks[150]["id"].partition(".")
         items = client.ask("GET", f"/v1/tasks/{pack}/items")["tasks"]
-        assert items[int(number)] == client.ask("GET", f"/v1/tasks/{pack}.{number}")
+        shown = client.ask("GET", f"/v1/tasks/{pack}.{number}")
+        assert items[int(number)] == shown | {"why": ""}  # no list has the award's reason
     assert node.econode("task", "result", item).out == "150150"
     assert node.econode("task", "show", item, "--json").document["id"] == tasks[150]["id"]
     assert node.econode("proof", "get", "result", item, "--out", tmp_path / "proof").code == 0
