@@ -93,9 +93,11 @@ def test_large_inputs_and_many_callers_at_once(buyer):
         assert list(pool.map(lambda data: buyer.call("echo", data), inputs)) == inputs
 
 
-def test_the_size_of_an_input_is_paid(buyer):
-    small, large = (buyer.call("echo", bytes(size)) for size in (0, 4 << 20))
-    assert large.price - small.price == pytest.approx(4, rel=0.05)
+def test_the_size_of_an_input_is_paid(network, buyer):
+    # After a burst, a dearer seller may have answered so much faster that it gets a call.
+    results = (buyer.call("echo", bytes(size)) for size in (0, 4 << 20))
+    small, large = (x.price - (1 if x.seller == network.nodes[1].peer_id else 10) for x in results)
+    assert large - small == pytest.approx(4, rel=0.05)
 
 
 def test_a_revoked_token_cannot_use_its_open_socket(network):
