@@ -124,13 +124,12 @@ def read_seller(
     price_list = directory.get_data(key, *PRICES)
     card = directory.get_card(key)
     cost = None if price_list is None else _decode(price_list.value).get(capability)
+    # A price list may come later than the offer. A buyer that guessed the price meanwhile would
+    # pass a cheap seller over, or state no run time and pay the far higher flat price.
+    cost = cost or _read_ledger_cost(state, key, capability)
     offered = (offer for offer in state.books.agents[key].capabilities if offer.id == capability)
-    if rate := next((offer.second_price for offer in offered), None):
-        # A price list may come later than the offer. A buyer that missed the price by time would
-        # state no run time, and pay the far higher flat price.
-        cost = cost or _read_ledger_cost(state, key, capability)
-        if cost is not None:
-            cost = replace(cost, second_price=rate)
+    if cost is not None and (rate := next((offer.second_price for offer in offered), None)):
+        cost = replace(cost, second_price=rate)
     is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
     hint = max(card.price_hint, 1) if card is not None and is_on_card else 0
     return QuotedSeller(key, state.committee.is_member(key), cost, hint)

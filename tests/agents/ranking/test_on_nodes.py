@@ -213,6 +213,7 @@ def test_a_job_goes_on_when_the_seller_of_its_first_id_leaves(bazaar, node):
 def test_a_task_moves_on_when_the_only_invited_seller_falls_asleep(bazaar, node):
     bazaar.sell("bob", "sleepy", bytes.upper, 2, doc="Yells.")
     bazaar.sell("cy", "sleepy", bytes.upper, 3)
+    wait_until(lambda: node.plan("sleepy")["favourite"] == bazaar.ids["bob"], "Bob's lead", 60)
     bazaar.lab.nodes["bob"].send(signal.SIGSTOP)
     try:
         task = node.submit("sleepy", "a")

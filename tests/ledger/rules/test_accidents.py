@@ -15,6 +15,7 @@ from devnet.vectors.scenarios.village import OFFERED, SECOND_PRICE, VectorVillag
 from devnet.vectors.traces.economy_traces import ALL_STORIES
 from identity.sealing import BOX_BYTES
 from node.agents.supply import read_supply
+from protocols.agents.strategies import Cost
 from protocols.ledger import outages, statefile
 from protocols.ledger.members import clocks
 from protocols.ledger.operations.members import ReportClock
@@ -164,6 +165,14 @@ def test_a_buyer_pays_by_time_before_the_sellers_price_list_has_come():
     state = open_short_task(8).chain.state
     supply = read_supply(state, Directory(), bytes(32), OFFERED.id, "exact")
     assert add_default_run_time(state, supply, facts.TaskTerms()).run_us == 40_000_000
+
+
+def test_a_buyer_knows_a_flat_price_before_the_sellers_price_list_has_come():
+    village = VectorVillage(8)
+    offer = Offer((OFFERED,), quotes=(facts.OfferedQuote(OFFERED.id, 2, 0, 0, 0, 0),))
+    village.act(*((name, offer) for name in village.members))
+    supply = read_supply(village.chain.state, Directory(), bytes(32), OFFERED.id, "exact")
+    assert {seller.cost for seller in supply.sellers} == {Cost(2)}
 
 
 def report(village, clock_ms, names=("m1", "m2", "m3")):
