@@ -32,9 +32,9 @@ _SLOTS_PER_EARLY_PACK = 3
 """While `GROWTH` limits a job's inputs in progress, they are divided into as many packs as the
 sellers have slots, divided by this number."""
 _EARLY_PACKS_MIN, _EARLY_RUN_US = 3, 1_000_000
-"""While `GROWTH` limits a job, it makes fewer packs if each would run for less than
-`_EARLY_RUN_US`, but at least `_EARLY_PACKS_MIN`. The reason is that every pack costs an auction and
-checks."""
+"""While `GROWTH` or its sellers' records limit a job, it makes fewer packs if each would run for
+less than `_EARLY_RUN_US`, but at least `_EARLY_PACKS_MIN`. The reason is that every pack costs an
+auction and checks."""
 _ASSUMED_SLOTS = 32
 SELLER_ABSENCE_S_MAX, SELLER_ABSENCE_RETRY_S = 120.0, 5.0
 """How long a job that has begun waits for sellers that withdrew, and how often it tries again."""
@@ -87,7 +87,8 @@ class JobLoad(NamedTuple):
 
     `tasks` and `items` count the tasks and the inputs in progress, and `ended` the finished inputs.
     `affordable` is the number of further inputs that the budget can pay for. `awaits_run_times` is
-    True while the job waits for its first run times.
+    True while the job waits for its first run times. `items_on_trust` is the most inputs in
+    progress that the sellers' records allow a job whose results are judged.
     """
 
     tasks: int = 0
@@ -96,6 +97,7 @@ class JobLoad(NamedTuple):
     affordable: int = _NO_BOUND
     committees: int = 1
     awaits_run_times: bool = False
+    items_on_trust: int = _NO_BOUND
 
 
 class TaskAllowance(NamedTuple):
@@ -115,6 +117,8 @@ def choose_capacity(
     Returns None if the job should wait. Each request to open tasks costs a round of consensus, so a
     job also waits while it could open only a few tasks.
     """
+    if is_on_trust := load.items_on_trust < (pace.ahead or _NO_BOUND):
+        pace = pace._replace(ahead=load.items_on_trust)
     if advice is None:
         free = min(pace.initial_tasks, pace.ahead or pace.initial_tasks) - load.tasks
         return TaskAllowance(free) if free > 0 else None
@@ -129,10 +133,10 @@ def choose_capacity(
     if is_growing:
         items_max = max(AHEAD, GROWTH * load.ended)
         target_pack_count = slots // _SLOTS_PER_EARLY_PACK
-        if advice.run_us:
-            target_pack_count = min(
-                target_pack_count, max(_EARLY_PACKS_MIN, items_max * advice.run_us // _EARLY_RUN_US)
-            )
+    if (is_growing or is_on_trust) and advice.run_us:
+        target_pack_count = min(
+            target_pack_count, max(_EARLY_PACKS_MIN, items_max * advice.run_us // _EARLY_RUN_US)
+        )
     ideal_size = min(advice.items, load.affordable)
     pack_size = min(ideal_size, items_max // max(1, target_pack_count))
     if pack_size < PACK_ITEMS_MIN:
@@ -215,12 +219,10 @@ class TaskScheduler:
             affordable=affordable,
             committees=max(1, len(self._committees)),
             awaits_run_times=self.awaits_run_times(now_s),
+            items_on_trust=_NO_BOUND if self.ahead_max is None else self.ahead_max,
         )
         is_first = self.pace.may_pack and not self.timing_samples
-        pace = self.pace
-        if self.ahead_max is not None:
-            pace = pace._replace(ahead=min(pace.ahead or _NO_BOUND, self.ahead_max))
-        return choose_capacity(pace, load, None if is_first else self.advice)
+        return choose_capacity(self.pace, load, None if is_first else self.advice)
 
     def wants_advice(self) -> bool:
         is_unknown = self.advice.is_measuring and self.advice.items == 1

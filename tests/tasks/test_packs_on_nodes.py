@@ -212,16 +212,17 @@ def test_accept_judges_each_item_and_only_refused_ones_go_unpaid(market, buyer):
 
     def accept(result):
         seen.append(result)
-        return result != b"250250"
+        return result != b"450450"
 
-    inputs = make_inputs(400, bad=350)
+    inputs = make_inputs(600, bad=350)  # a judged map packs only once its sellers have a record
     outcomes = {done.input: done.outcome for done in buyer.map("unchecked", inputs, accept=accept)}
     assert sorted(seen) == sorted(2 * each for each in inputs if each != b"bad")
     assert isinstance(outcomes.pop(b"bad"), econode.InputRejected)
-    refused = outcomes.pop(b"250")
+    refused = outcomes.pop(b"450")
     assert "not accepted" in refused.detail
     assert all(result == 2 * given for given, result in outcomes.items())
-    items = buyer.task(refused.task[:64])["items"] or 1  # a judged map also sends single inputs
+    items = buyer.task(refused.task[:64])["items"]
+    assert items > 1
     assert 10 <= read_free(market, buyer)[1] - burned <= 11 + items  # and the pack's bonus
 
 

@@ -173,3 +173,16 @@ def test_a_job_never_stalls_and_keeps_its_bound_whatever_the_node_advises(pace, 
             scheduler.note_opened(TASK, room.items, 0, "", 1)
             running.append(room.items)
         assert pace.ahead is None or sum(running) <= pace.ahead
+
+
+@pytest.mark.parametrize(
+    ("on_trust", "run_us", "expected"),
+    [(6, 200, (6, 1)), (24, 200, (3, 8)), (600, 200, (3, 200)), (96, 1_000_000, (96, 1))],
+)
+def test_short_inputs_on_trust_share_few_packs_and_long_ones_fill_all_slots(
+    on_trust, run_us, expected
+):
+    pace, advice = SchedulingOptions(is_lazy=True), PackingAdvice(1_000, 48, False, run_us)
+    capacity = choose_capacity(pace, JobLoad(items_on_trust=on_trust), advice)
+    assert (capacity.tasks, capacity.items) == expected
+    assert choose_capacity(pace, JobLoad(3, on_trust, items_on_trust=on_trust), advice) is None
