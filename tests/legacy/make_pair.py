@@ -2,13 +2,14 @@
 
     python -m tests.legacy.make_pair COMMIT
 
-Ann has bought from Bob: a model's answers, a command in her own image, and half of a sweep. The
-archive also has her project and her cache. Never replace an archive; its keys are of no other use.
-This needs gcc on x86-64.
+Ann has bought from Bob: a model's answers, an agent's, a command in her own image, and half of a
+sweep. The archive also has her project and her cache. Never replace an archive; its keys are of no
+other use. This needs gcc on x86-64.
 """
 
 import json
 import shutil
+import sqlite3
 import subprocess
 import sys
 import tarfile
@@ -20,8 +21,9 @@ import httpx
 
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from node.home.folder import Home
+from node.tasks import unread_store
 from tests.legacy.make_homes import FOLDER
-from tests.legacy.pairs import Pair, find_job
+from tests.legacy.pairs import AGENT, Pair, find_job
 from tests.models import servers
 from tests.models.owners import list_models
 from tests.sandbox.containers.images import make_layer, write_layout
@@ -60,6 +62,27 @@ def ask_model(pair: Pair) -> None:
         pair.run("bob", "serve", "--openai", server.url, "--withdraw")
 
 
+def hire_agent(pair: Pair) -> str:
+    """Ann rates one answer wrong, and accepts two. Returns the task that she has not read."""
+    pair.configure("bob", lambda text: text + AGENT)
+    pair.wait_offer("ann", "words", pair.get("bob", "status")["peer_id"])
+    with pair.visit("ann") as node:
+        node.rate(node.run("words", "one"), False)
+        node.run("words", "one two", accept=lambda _: True)
+        task = node.submit("words", "one two three")
+    pair.wait("ann", lambda node: node.task(task)["state"] == "delivered", "get a result")
+    pair.run("ann", "task", "accept", task)
+
+    def is_copied() -> bool:
+        if not (path := pair.folder / "ann" / unread_store.FILE).exists():
+            return False
+        with closing(sqlite3.connect(path)) as db:
+            return bool(db.execute("SELECT 1 FROM results").fetchone())
+
+    wait_until(is_copied, "the unread result's copy", 120)
+    return task
+
+
 def run_in_image(pair: Pair) -> None:
     program = pair.folder / "show"
     flags = "-xc", "-static", "-nostdlib", "-fno-stack-protector", "-s", "-o", program, "-"
@@ -94,9 +117,11 @@ def main(commit: str) -> None:
         for name in pair.names:
             pair.run(name, "name", "set", name)
         ask_model(pair)
+        kept = {"unread": hire_agent(pair)}
+        pair.run("bob", "peers", "--disallow", pair.get("ann", "status")["peer_id"])
         run_in_image(pair)
-        job = begin_sweep(pair)
-    (ORIGIN / "kept.json").write_text(json.dumps({"sweep": job, "stopped_s": time.time()}))
+        kept["sweep"] = begin_sweep(pair)
+    (ORIGIN / "kept.json").write_text(json.dumps(kept | {"stopped_s": time.time()}))
     with tarfile.open(FOLDER / f"{commit}-pair.tar.xz", "x:xz") as tar:
         for name in ("kept.json", *pair.names, "project-ann", "cache-ann/folders"):
             tar.add(ORIGIN / name, name, filter=keep)

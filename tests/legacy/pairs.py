@@ -9,11 +9,20 @@ from pathlib import Path
 
 from devnet.bench.jobs.lab import Lab
 from devnet.processes import stop_all
+from node.home.folder import Home
 from tests.system.releases import unpack_release
 
 ROOT = Path(__file__).parents[2]
 PARTNERS = {"ann": "bob", "bob": "ann"}
 TOO_OLD = "runs a release of Econode before 0.7.0"
+AGENT = """
+[[capability]]
+name = "words"
+version = "1"
+kind = "command"
+verification = "accepted"
+target = ["wc", "-w"]
+"""
 
 
 def find_job(text):
@@ -72,6 +81,11 @@ class Pair(Lab):
         shown = self.get(name, f"jobs/{job}")
         assert shown["state"] == "done", shown
         return shown
+
+    def configure(self, name, edit):
+        path = Home(self.folder / name).config_path
+        path.write_text(edit(path.read_text()))
+        self.restart_as(name, self.releases[name])
 
     def restart_as_new(self, name):
         self.restart_as(name, ROOT)

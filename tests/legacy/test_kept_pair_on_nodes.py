@@ -1,4 +1,4 @@
-"""The homes of two owners of release 0.7.0 open whole, and their half-done sweep goes on."""
+"""The homes of two owners of an earlier release open whole, and their half-done sweep goes on."""
 
 import json
 import tarfile
@@ -16,6 +16,7 @@ from node.exec.system.store import SystemStore
 from node.home.folder import Home
 from node.ledger.audit.verify import verify_ledger
 from node.machine.clock import CLOCK_FILE_VARIABLE
+from node.tasks import unread_store
 from tests.archives import extract
 from tests.legacy.make_homes import FOLDER
 from tests.legacy.make_pair import ANSWERS, DONE_INPUTS, INPUTS, MODEL, NOTE, ORIGIN
@@ -23,10 +24,12 @@ from tests.legacy.pairs import PARTNERS, Pair
 from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.waiting import wait_until
 
+WITH_RATINGS = "4c1aa7d4"
 
-@pytest.fixture
-def folder(tmp_path):
-    with tarfile.open(FOLDER / "f3abfa11-pair.tar.xz") as tar:
+
+@pytest.fixture(params=["f3abfa11", WITH_RATINGS])
+def folder(request, tmp_path):
+    with tarfile.open(FOLDER / f"{request.param}-pair.tar.xz") as tar:
         extract(tar, tmp_path)
     return tmp_path
 
@@ -84,3 +87,23 @@ def test_the_sweep_ends_and_the_models_record_is_shown(folder, monkeypatch):
         alarms = [alarm for name in pair.names for alarm in pair.get(name, "status")["alarms"]]
         assert [alarm for alarm in alarms if CLOCK_FILE_VARIABLE not in alarm] == []
         assert pair.count_burned() == 0
+        if "unread" in kept:
+            check_agent_and_readers(pair, kept["unread"])
+
+
+def check_agent_and_readers(pair, unread):
+    markets = {x["capability"]: x["sellers"] for x in pair.get("ann", "standings")["markets"]}
+    assert [(x["right"], x["wrong"]) for x in markets["words"]] == [(2, 1)]
+    assert pair.run("ann", "task", "result", unread).strip() == "3"
+    assert "removed" in pair.run("bob", "peers", "--readers", "--json")
+
+
+@pytest.mark.parametrize("folder", [WITH_RATINGS], indirect=True)
+async def test_an_unread_result_is_read_without_the_ledger(folder):
+    store = unread_store.UnreadStore(folder / "ann" / unread_store.FILE)
+    try:
+        ((key, _, _),) = await store.list_unread()
+        assert len(await store.find_rows(key[0], key[1].hex())) == 1
+        assert await store.read(key) == b"3\n"
+    finally:
+        await store.close()

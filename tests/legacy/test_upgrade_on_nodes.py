@@ -9,7 +9,7 @@ import pytest
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from node.home.folder import Home
 from tests.exec.home_system import HomeSystem
-from tests.legacy.pairs import PARTNERS, find_job, open_old_pair
+from tests.legacy.pairs import AGENT, PARTNERS, find_job, open_old_pair
 from tests.models import servers
 from tests.models.owners import list_models
 from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
@@ -18,14 +18,6 @@ from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 
-AGENT = """
-[[capability]]
-name = "words"
-version = "1"
-kind = "command"
-verification = "accepted"
-target = ["wc", "-w"]
-"""
 ALIASES = "\n[api.model_aliases]\n"
 PANEL = 'jury = { models = ["one", "two", "three"] }\n'
 SUBMIT = "import sys, econode; print(econode.connect().submit('words', sys.argv[1]))"
@@ -38,11 +30,6 @@ class Owners:
 
     def __init__(self, pair, system):
         self.pair, self.system = pair, system
-
-    def configure(self, name, edit):
-        path = Home(self.pair.folder / name).config_path
-        path.write_text(edit(path.read_text()))
-        self.pair.restart_as(name, self.pair.releases[name])
 
     def type_in_system(self, *words):
         done = subprocess.run(
@@ -92,8 +79,8 @@ def owners(tmp_path):
     ):
         owners = Owners(pair, system)
         pair.run("bob", "serve", "--openai", server.url, "--permanent")
-        owners.configure("bob", lambda text: text + AGENT)
-        owners.configure("ann", lambda text: text.replace(ALIASES, ALIASES + PANEL))
+        pair.configure("bob", lambda text: text + AGENT)
+        pair.configure("ann", lambda text: text.replace(ALIASES, ALIASES + PANEL))
         yield owners
 
 
