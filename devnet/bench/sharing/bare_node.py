@@ -6,9 +6,9 @@ import sys
 from node.machine.installation import make_command
 
 ROOT_VARIABLE = "BARE_DEBIAN"
-# /usr/local stays, since the node's own Python may be there.
+# /usr/local stays only if the node's own Python, $1, is there: its programs need other libraries.
 REPLACE_SYSTEM = """set -e
-mount --bind /usr/local "$0/usr/local"
+case $(readlink -f "$1") in /usr/local/*) mount --bind /usr/local "$0/usr/local" ;; esac
 mount --bind "$0/etc/alternatives" /etc/alternatives
 mount --bind "$0/var/lib" /var/lib
 mount --rbind "$0/usr" /usr
