@@ -69,8 +69,6 @@ class SchedulerWorld:
         self._unpaid: deque[actions.SendPack] = deque()
         self._samples: dict[WorkItem, list[SecondRun]] = {}
         self._longest_s = max(plan.seconds)
-        self._events = 0
-        self._was_refused = False
 
     def run(self) -> SchedulerWorld:
         """Run the job to its end. Raises SchedulerViolation."""
@@ -80,8 +78,7 @@ class SchedulerWorld:
         self._tell(events.LineChanged(True))
         for number in sorted(self.plan.cancelled):
             self._at(self.plan.seconds[number], self._cancel, self.calls[number])
-        while self._events < _EVENTS_PER_CALL * (10 + len(self.calls)):
-            self._events += 1
+        for _ in range(_EVENTS_PER_CALL * (10 + len(self.calls))):
             self._perform()
             if len(self.ends) == len(self.calls):
                 self._judge_end()
@@ -143,8 +140,6 @@ class SchedulerWorld:
         _require(item not in self.ends, "a call ends twice")
         self.ends[item] = how
         self.seconds = self.now
-        if self._was_refused:  # sellers are asked again at intervals, however long home needs
-            self._events = 0
         self._tell(events.ItemEnded(item, has_succeeded_away=isinstance(how, SimulatedResult)))
 
     def _cancel(self, call: SimulatedCall) -> None:
@@ -269,7 +264,6 @@ class SchedulerWorld:
             self.market.gone.add(pack.account.seller.peer)
         self._tell(ended)
         if fault is PackFault.REFUSED:
-            self._was_refused = True
             self._tell(events.WaitingFailed(self.workload, OverflowError("budget")))
         self._buy()
 

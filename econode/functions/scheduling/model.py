@@ -194,6 +194,8 @@ class ScheduledSeller:
     pack_count: int = 0
     busy_turns: int = 0
     """The number of packs in a row for which it had no free worker."""
+    refused_s: float = 0.0
+    """Its latest pause after a refused purchase; 0 if any seller has answered since."""
     pending_weight: int = 0
     """The amount that its pending checks would add to its record."""
 

@@ -17,6 +17,9 @@ from econode.functions.scheduling.state import SchedulerState
 
 REFUSED_SECONDS = 30.0
 """How long a seller or the opening of tasks is paused after the node has refused a purchase."""
+REFUSED_SECONDS_MAX = 480.0
+"""A seller's pause doubles up to this while this machine does all the work, as with a spent budget.
+Otherwise every slot would be asked for again and again, for hours."""
 _BUSY_PAUSE_SECONDS = 0.5
 _CHECKS_MIN = 3
 _OVERRUN_SHARE_MIN = 0.9
@@ -99,9 +102,7 @@ class SellerRoster:
         if failed.fault is PackFault.LEFT:
             self._set_presence(account.seller, SellerPresence.ABSENT, failed.detail)
         elif failed.fault is PackFault.REFUSED:
-            self._set_presence(
-                account.seller, SellerPresence.PAUSED, failed.detail, REFUSED_SECONDS
-            )
+            self._pause_refused(account, failed.detail)
         elif failed.fault is PackFault.GARBLED:
             self._exclude_and_warn(
                 account, f"sent a response that cannot be read ({failed.detail})"
@@ -110,6 +111,22 @@ class SellerRoster:
             account.fitness = Fitness.TASKS_ONLY
             account.reason = f"cannot take direct calls ({failed.detail})"
 
+    def _pause_refused(self, account: SellerDealings, reason: str) -> None:
+        seller = account.seller
+        if not account.workload.runs_here:
+            seller.refused_s = REFUSED_SECONDS
+        elif seller.presence is not SellerPresence.PAUSED:  # packs are refused many at a time
+            seller.refused_s = min(2 * seller.refused_s, REFUSED_SECONDS_MAX)
+        seller.refused_s = max(seller.refused_s, REFUSED_SECONDS)
+        self._set_presence(seller, SellerPresence.PAUSED, reason, seller.refused_s)
+
+    def _shorten_pauses(self) -> None:
+        """A pack that has ended frees credits, so the next purchase may succeed."""
+        for seller in self._state.sellers.values():
+            seller.refused_s = 0.0
+            if seller.presence is SellerPresence.PAUSED:
+                seller.resumes_at_s = min(seller.resumes_at_s, self._state.now + REFUSED_SECONDS)
+
     def note_answers(self, ended: PackEnded, answers: Sequence[object]) -> None:
         """Learn a seller's load, speed and cost from a pack that it has answered."""
         account = ended.pack.account
@@ -117,6 +134,7 @@ class SellerRoster:
         timing = account.workload.timing
         run_count = sum(answer is not None for answer in answers)
         faults = {answer.fault: answer for answer in answers if isinstance(answer, PackFailed)}
+        self._shorten_pauses()
         seller.busy_turns = 0 if run_count else seller.busy_turns + 1
         if not run_count and seller.presence is SellerPresence.ACTIVE:
             self._set_presence(
