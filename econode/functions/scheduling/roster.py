@@ -18,8 +18,9 @@ from econode.functions.scheduling.state import SchedulerState
 REFUSED_SECONDS = 30.0
 """How long a seller or the opening of tasks is paused after the node has refused a purchase."""
 REFUSED_SECONDS_MAX = 480.0
-"""A seller's pause doubles up to this while this machine does all the work, as with a spent budget.
-Otherwise every slot would be asked for again and again, for hours."""
+"""While this machine does all the work, as with a spent budget, a seller's pause doubles up to this
+or to the time of a call, whichever is longer. Otherwise every slot would be asked for again and
+again, for hours."""
 _BUSY_PAUSE_SECONDS = 0.5
 _CHECKS_MIN = 3
 _OVERRUN_SHARE_MIN = 0.9
@@ -116,7 +117,8 @@ class SellerRoster:
         if not account.workload.runs_here:
             seller.refused_s = REFUSED_SECONDS
         elif seller.presence is not SellerPresence.PAUSED:  # packs are refused many at a time
-            seller.refused_s = min(2 * seller.refused_s, REFUSED_SECONDS_MAX)
+            longest_s = max(REFUSED_SECONDS_MAX, account.workload.timing.local_call_s or 0.0)
+            seller.refused_s = min(2 * seller.refused_s, longest_s)
         seller.refused_s = max(seller.refused_s, REFUSED_SECONDS)
         self._set_presence(seller, SellerPresence.PAUSED, reason, seller.refused_s)
 

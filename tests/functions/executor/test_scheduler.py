@@ -70,14 +70,15 @@ def test_seeded_jobs_keep_the_invariants_and_are_no_slower_than_at_home(count):
     assert report.has_passed, report.slower
 
 
-def test_a_job_with_a_spent_budget_asks_its_seller_ever_less_often():
+@pytest.mark.parametrize(("call_s", "longest_s"), [(300, 480), (900, 900)])
+def test_a_job_with_a_spent_budget_asks_its_seller_ever_less_often(call_s, longest_s):
     partner = seller(slots=16, is_trusted=True)
-    world = run([600] * 40, partner, workers=1, runs_here=True, budget=1)
+    world = run([call_s] * 40, partner, workers=1, runs_here=True, budget=1)
     assert set(world.ends.values()) == {"own"}
     rounds = sorted({at for at, action in world.log if isinstance(action, actions.SendPack)})
     pauses = [round(later - at) for at, later in pairwise(rounds)]
-    assert sorted({pause for pause in pauses if pause >= 30}) == [30, 60, 120, 240, 480]
-    assert len(rounds) < 10 + world.seconds / 480
+    assert {pause for pause in pauses if pause >= 30} == {30, 60, 120, 240, 480, longest_s}
+    assert len(rounds) < 10 + world.seconds / longest_s
 
 
 def attach_without_holding(check, batch, result):
