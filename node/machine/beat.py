@@ -5,6 +5,8 @@ Waking the process costs more than most of these tasks do.
 
 import trio
 
+_AWAITED = trio.lowlevel.RunVar[dict[float, trio.Event]]("awaited beats")
+
 
 def find_beat(seconds: float, phase: float = 0.0) -> float:
     """The next multiple of `seconds` on trio's clock, whose origin differs between processes.
@@ -16,7 +18,19 @@ def find_beat(seconds: float, phase: float = 0.0) -> float:
 
 
 async def await_beat(seconds: float) -> None:
-    await trio.sleep_until(find_beat(seconds))
+    """Wait for the next beat. Its tasks share one timer, which costs more than waking them."""
+    if (awaited := _AWAITED.get(None)) is None:
+        _AWAITED.set(awaited := {})
+    due = find_beat(seconds)
+    if due not in awaited:
+        awaited[due] = trio.Event()
+        trio.lowlevel.spawn_system_task(_announce, due)
+    await awaited[due].wait()
+
+
+async def _announce(due: float) -> None:
+    await trio.sleep_until(due)
+    _AWAITED.get().pop(due).set()
 
 
 def read_trio_ms() -> int:
