@@ -92,6 +92,8 @@ def test_a_command_takes_its_folder_along_and_brings_its_result(lab, tmp_path):
     require_containers()
     venv.create(lab.folder / "environment", symlinks=True)
     (tmp_path / "train.py").write_text("open('scores.csv', 'w').write(str(6 * 7))")
-    _, status = User(lab, tmp_path).type("exec", "--yes", "--", "python", "train.py")
+    user = User(lab, tmp_path)
+    user.is_forked = False
+    _, status = user.type("exec", "--yes", "--", "python", "train.py")
     assert "wrote scores.csv" in status
     assert (tmp_path / "scores.csv").read_text() == "42"

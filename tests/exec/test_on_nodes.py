@@ -24,6 +24,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.live_files import read_files
 from devnet.processes import stop_all
+from devnet.warm import can_start
 from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
 from econode.machine.package_index import find_uv
@@ -35,6 +36,7 @@ from tests.exec.trips import read_tree, shell
 from tests.functions.native.wheels import write_wheel
 from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.sandbox.containers.images import make_system, pack_tree, write_layout
+from tests.system.network import run_forked
 from tests.waiting import wait_until
 
 ECONODE = str(Path(sys.executable).with_name("econode"))
@@ -53,6 +55,9 @@ def lab(tmp_path_factory):
 
 
 class User:
+    is_forked = True
+    """Whether `type` spares the imports. `start` always runs the installed command."""
+
     def __init__(self, lab, folder):
         self.lab, self.folder, self.processes = lab, folder, []
         self.variables = {
@@ -71,7 +76,11 @@ class User:
         return process
 
     def type(self, *words, given=b"", code=0):
-        out, errors = (process := self.start(*words)).communicate(given, 120)
+        if self.is_forked and not given and can_start(self.variables):
+            process = run_forked(words, self.folder, self.variables)
+            out, errors = process.stdout, process.stderr
+        else:
+            out, errors = (process := self.start(*words)).communicate(given, 120)
         assert process.returncode == code, errors.decode()
         return out.decode(errors="surrogateescape"), errors.decode()
 

@@ -11,11 +11,11 @@ import signal
 import sqlite3
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import IO, Any
 
 import msgspec
@@ -97,7 +97,7 @@ def econode(
     prefix: Sequence[str] = (),
 ) -> Done:
     """`econode ARGUMENTS` as a process of its own, of the program in `root`."""
-    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+    with TemporaryFile() as out, TemporaryFile() as err:
         process = start_process(arguments, out, err, root, environment or {}, prefix)
         try:
             code = process.wait(s_max)
@@ -106,6 +106,25 @@ def econode(
         out.seek(0)
         err.seek(0)
         return Done(code, out.read(), err.read())
+
+
+def run_forked(
+    words: Sequence[object], cwd: Path, variables: Mapping[str, str], s_max: float = 120.0
+) -> subprocess.CompletedProcess[bytes]:
+    """`econode WORDS` with exactly these variables, and an empty pipe as its input. It spares the
+    imports, which take far longer than most commands."""
+    assert can_start(variables)
+    reading, writing = os.pipe()
+    os.close(writing)
+    with open(reading, "rb") as given, TemporaryFile("a+b") as out, TemporaryFile("a+b") as err:
+        process = WarmProcess(list(map(str, words)), variables, out, err, cwd, given)
+        try:
+            code = process.wait(s_max)
+        finally:
+            process.kill()
+        out.seek(0)
+        err.seek(0)
+        return subprocess.CompletedProcess(words, code, out.read(), err.read())
 
 
 def start_process(

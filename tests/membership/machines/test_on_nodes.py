@@ -1,7 +1,6 @@
 """One owner's machines, by the commands alone."""
 
 import os
-import subprocess
 import time
 import venv
 from contextlib import closing
@@ -14,8 +13,8 @@ from devnet.bench.jobs.lab import Lab
 from devnet.processes import stop_all
 from node.problem import Problem
 from protocols.membership.invitation import read_line, write_line
-from tests.exec.test_on_nodes import ECONODE
 from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.system.network import run_forked
 from tests.system.page_steps import make_address
 
 pytestmark = pytest.mark.timeout(900)
@@ -80,9 +79,7 @@ class House(Lab):
             "PATH": f"{environment}/bin:{os.defpath}",
         }
         words = ["exec", "-y", "--each", "*.txt", "--", "sh", "-c", "sleep 3; cat $0", "{}"]
-        done = subprocess.run(
-            [ECONODE, *words], cwd=project, env=variables, capture_output=True, timeout=180
-        )
+        done = run_forked(words, project, variables, s_max=180)
         assert done.returncode == 0, done.stderr.decode()
         assert done.stdout.decode().count(project.name) == 20
         job = self.ask(name, "/v1/jobs")["jobs"][0]
