@@ -52,7 +52,7 @@ if __name__ == "__main__":
         with multiprocessing.Pool() as pool:
             print("bytes:", sum(pool.map(count, sorted(pathlib.Path("texts").iterdir()))))
 """
-_FILES = 2_000
+_FILES, _FEW_FILES = 2_000, 200
 
 
 def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Iterator[ScenarioPart]:
@@ -119,10 +119,14 @@ def _map_long_calls(night: Night, full: bool) -> tuple[str, float, list[str]]:
     return ANN, seconds, faults
 
 
-def _write_project(folder: Path) -> None:
+def _count_files(full: bool) -> int:
+    return _FILES if full else _FEW_FILES
+
+
+def _write_project(folder: Path, full: bool) -> None:
     (folder / "count.py").write_text(_SCRIPT)
     (folder / "texts").mkdir()
-    for number in range(_FILES):
+    for number in range(_count_files(full)):
         (folder / "texts" / f"{number}.txt").write_text(f"word{number} " * (number % 97))
 
 
@@ -140,14 +144,15 @@ def _compare_with_home(folder: Path, output: str) -> list[str]:
     return [f"the results differ from those at home: {output[-500:]}"]
 
 
-def _make_command(name: str, seconds: float) -> list[str]:
-    return ["--", "python", "count.py", name, str(seconds * WORKERS / _FILES)]
+def _make_command(name: str, seconds: float, full: bool) -> list[str]:
+    return ["--", "python", "count.py", name, str(seconds * WORKERS / _count_files(full))]
 
 
 def _detach(night: Night, full: bool) -> tuple[str, float, list[str]]:
     seconds = 120 if full else 4
-    _write_project(folder := night.find_project(ANN))
-    job = night.type(ANN, "exec", "--yes", "--detach", *_make_command("first", seconds)).split()[-1]
+    _write_project(folder := night.find_project(ANN), full)
+    command = _make_command("first", seconds, full)
+    job = night.type(ANN, "exec", "--yes", "--detach", *command).split()[-1]
     night.switch_off(ANN)
     night.watch(1.2 * seconds)
     night.owners.switch_on(ANN)
@@ -162,7 +167,7 @@ def _detach(night: Night, full: bool) -> tuple[str, float, list[str]]:
 def _run_again(night: Night, full: bool) -> tuple[str, float, list[str]]:
     folder = night.find_project(ANN)
     (folder / "texts" / "7.txt").write_text("three new words")
-    output = night.type(ANN, "exec", *_make_command("second", 2))
+    output = night.type(ANN, "exec", *_make_command("second", 2, full))
     return ANN, 2, _list_repeats(night, "second") + _compare_with_home(folder, output)
 
 
@@ -174,8 +179,8 @@ def _buy_without_founder(night: Night, full: bool) -> tuple[str, float, list[str
     program = night.start(CY, "calls.py", "cy", str(count), str(seconds))
     night.finish(program, 6 * seconds + _WAIT_S)
     faults = _list_repeats(night, "cy")
-    _write_project(folder := night.find_project(CY))
-    output = night.type(CY, "exec", "--yes", *_make_command("third", 2))
+    _write_project(folder := night.find_project(CY), full)
+    output = night.type(CY, "exec", "--yes", *_make_command("third", 2, full))
     faults += _list_repeats(night, "third") + _compare_with_home(folder, output)
     if not night.ask(CY, "/v1/status")["prepaid"]["owes"]:
         faults.append("Cy owes nothing for the work")

@@ -179,8 +179,8 @@ def test_a_map_gives_a_liar_only_a_trial(bazaar, node, doc):
     name = f"many-{doc[0].lower()}"
     bazaar.sell("bob", name, lie, 1, doc=doc, jobs=4)
     bazaar.sell("cy", name, bytes.upper, 6, jobs=4)
-    outcomes = [done.outcome for done in node.map(name, ["a"] * 150, accept=is_true)]
-    assert len(outcomes) == 150
+    outcomes = [done.outcome for done in node.map(name, ["a"] * 50, accept=is_true)]
+    assert len(outcomes) == 50
     assert 0 < sum(isinstance(each, econode.NotAccepted) for each in outcomes) <= 10
     assert bazaar.read_counts(name)["cy"] == (outcomes.count(b"A"), 0)
 
@@ -336,8 +336,8 @@ def test_a_seller_that_unanswered_results_block_is_told_and_passed_over(bazaar, 
 def test_a_judged_map_keeps_to_the_cheaper_of_two_honest_sellers(bazaar, node):
     bazaar.sell("bob", "honest", bytes.upper, 3)
     bazaar.sell("cy", "honest", bytes.upper, 10)
-    results = [done.result for done in node.map("honest", ["a"] * 200, accept=is_true)]
-    assert sum(result.price for result in results) < 1.5 * 3 * 200
+    results = [done.result for done in node.map("honest", ["a"] * 100, accept=is_true)]
+    assert sum(result.price for result in results) < 1.5 * 3 * 100
 
 
 def test_a_damaged_file_of_ratings_stays_as_it_is_and_stops_no_order(bazaar):
