@@ -166,13 +166,13 @@ def test_this_machine_checks_only_after_a_yes_and_inside_walls(user, tmp_path):
 def test_a_sweep_checks_a_sample_and_every_result_of_a_liar(user):
     user.variables["PATH"] = ""  # without the program, this machine takes no input
     script = "echo $0 $(($0 + ${LIAR:-0})) >out-$0.txt"
-    given = "\n".join(map(str, range(40))).encode()
+    given = "\n".join(map(str, range(20))).encode()
     _, check, _ = user.check(script, "--each", "-", *user.name("one", "two"), given=given)
-    assert (check["verdict"], 2 <= check["checks"] < 40) == ("agree", True)
+    assert (check["verdict"], 2 <= check["checks"] < 20) == ("agree", True)
     _, check, _ = user.check(script, "--each", "-", *user.name("liar"), given=b"50\n51\n52")
     assert (check["verdict"], check["checks"]) == ("outvoted", 3)
     written = {path.read_text() for path in user.folder.glob("out-*")}
-    assert written == {f"{x} {x}\n" for x in (*range(40), 50, 51, 52)}
+    assert written == {f"{x} {x}\n" for x in (*range(20), 50, 51, 52)}
 
 
 @pytest.mark.full

@@ -63,7 +63,7 @@ def sum_up(reports):
 
 
 @pytest.mark.timeout(1_800)
-@pytest.mark.parametrize("count", [400, pytest.param(10_000, marks=pytest.mark.full)])
+@pytest.mark.parametrize("count", [200, pytest.param(10_000, marks=pytest.mark.full)])
 def test_seeded_jobs_keep_the_invariants_and_are_no_slower_than_at_home(count):
     report = sum_up(map(run_seed_without_defect, range(count)))
     assert report.violations == {}

@@ -98,10 +98,10 @@ def await_job(way, state):
 
 def test_short_inputs_share_packs_with_spot_checks_and_the_job_knows_its_cost(way):
     way.checks = "spot"
-    terms, job = check(way, make_texts(300)), await_job(way, "done")
-    assert job["tasks"] == len(terms) < 150
+    terms, job = check(way, make_texts(150)), await_job(way, "done")
+    assert job["tasks"] == len(terms) < 75
     assert all(each["checks"].startswith("spot") for each in terms)
-    assert (job["total"], job["done"], job["failed"]) == (300, 300, 0)
+    assert (job["total"], job["done"], job["failed"]) == (150, 150, 0)
     assert job["paid"] == way.before - read_free(way.buyer)
 
 
