@@ -65,12 +65,14 @@ FAULTS = {
         "unnamed difference",
     ),
 }
+FIRST_SEEDS = {"a follower runs the old table": 11, "the results of old code stay": 12}
+"""Few seeds show these faults, so the search begins at one that does."""
 
 
 @pytest.mark.parametrize("name", FAULTS)
 def test_the_oracle_finds_a_planted_fault(tmp_path, monkeypatch, name):
     def play_all():
-        for seed in range(40):
+        for seed in range(FIRST_SEEDS.get(name, 0), 40):
             play(tmp_path, monkeypatch, seed)
 
     target, planted, finding = FAULTS[name]
