@@ -26,7 +26,7 @@ LIAR_PRICE, LIAR_PRICE_LOW, GOOD_PRICE = 6, 1, 12
 SEEDS_FULL = 5
 ORDERS = 500
 FEW_ORDERS = 100
-"""The orders of a small run's trial by tasks, each of which takes as long as dozens of calls."""
+"""The orders of a small run's controls, and of its trial by tasks, which are slower than calls."""
 LATER_ORDERS = 200
 """The orders of a later buyer, and those for each specialist's capability."""
 CONFIRMING_ORDERS = 20
@@ -83,7 +83,8 @@ def run_market(full: bool, directory: Path | None, progress: Progress) -> Iterat
     seeds = range(SEEDS_FULL if full else 1)
     ways: Sequence[Way] = ("calls", "tasks") if full else ("calls",)
     trials = [_Trial(way, price) for way in ways for price in (LIAR_PRICE, LIAR_PRICE_LOW)]
-    trials += [replace(trial, has_verdicts=False) for trial in trials]
+    controlled = ORDERS if full else FEW_ORDERS
+    trials += [replace(trial, has_verdicts=False, orders=controlled) for trial in trials]
     trials += [] if full else [_Trial("tasks", LIAR_PRICE, orders=FEW_ORDERS)]
     newcomers = [_name_newcomer(way, seed) for way in ways for seed in seeds]
     progress("market: econode up, and econode join for four sellers")
