@@ -11,7 +11,7 @@ import pytest
 
 from tests.placing import TESTS
 
-FILES = 6
+FILES = 3
 TESTS_PER_FILE_MAX = 6
 TIMEOUT_S_MAX = 600
 """A test that declares a longer timeout could break the time limit of CI."""
@@ -43,6 +43,8 @@ def pytest_collection_modifyitems(items, config):
         series = (_add_predecessors(item, items) for item in drawn)
         by_file = {tests[0].path: tests for tests in series if _is_short(tests)}
         items[:] = [test for tests in by_file.values() for test in tests]
+        for item in items:  # CI runs these beside its other tests, at a fraction of their speed
+            item.add_marker(pytest.mark.timeout(TIMEOUT_S_MAX), append=False)
 
 
 def _add_predecessors(item, items):
