@@ -19,8 +19,7 @@ def find_beat(seconds: float, phase: float = 0.0) -> float:
 
 async def await_beat(seconds: float) -> None:
     """Wait for the next beat. Its tasks share one timer, which costs more than waking them."""
-    if (awaited := _AWAITED.get(None)) is None:
-        _AWAITED.set(awaited := {})
+    _AWAITED.set(awaited := _AWAITED.get({}))
     due = find_beat(seconds)
     if due not in awaited:
         awaited[due] = trio.Event()
