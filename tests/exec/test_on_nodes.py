@@ -36,7 +36,7 @@ from tests.exec.trips import read_tree, shell
 from tests.functions.native.wheels import write_wheel
 from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.sandbox.containers.images import make_system, pack_tree, write_layout
-from tests.system.network import run_forked
+from tests.system.network import run_warm
 from tests.waiting import wait_until
 
 ECONODE = str(Path(sys.executable).with_name("econode"))
@@ -77,7 +77,7 @@ class User:
 
     def type(self, *words, given=b"", code=0):
         if self.is_forked and not given and can_start(self.variables):
-            process = run_forked(words, self.folder, self.variables)
+            process = run_warm(words, self.folder, self.variables)
             out, errors = process.stdout, process.stderr
         else:
             out, errors = (process := self.start(*words)).communicate(given, 120)

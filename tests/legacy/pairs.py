@@ -10,7 +10,7 @@ from pathlib import Path
 from devnet.bench.jobs.lab import Lab
 from devnet.processes import stop_all
 from node.home.folder import Home
-from tests.system.network import run_forked
+from tests.system.network import run_warm
 from tests.system.releases import unpack_release
 
 ROOT = Path(__file__).parents[2]
@@ -48,7 +48,7 @@ class Pair(Lab):
     def run(self, name, *words, code=0):
         if self.releases[name] != ROOT:
             return self.run_python(name, "-m", "node.cli", *words, code=code)
-        done = run_forked(words, self.projects[name], self.list_variables(name))
+        done = run_warm(words, self.projects[name], self.list_variables(name))
         assert done.returncode == code, done.stderr.decode()
         return (done.stdout + done.stderr).decode()
 

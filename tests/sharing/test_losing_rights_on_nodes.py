@@ -12,7 +12,7 @@ import econode
 from tests.exec.test_on_nodes import User
 from tests.membership.machines.test_on_nodes import House
 from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.system.network import run_forked
+from tests.system.network import run_warm
 
 
 class Right(NamedTuple):
@@ -87,7 +87,7 @@ class Holder(User):
     def has_effect(self, *words):
         """Whether a command delivers the right's result. By default it runs the right's script."""
         words = words or ("exec", "-y", "sh", "-c", self.right.script)
-        print(run_forked(words, self.folder, self.variables).stderr.decode())
+        print(run_warm(words, self.folder, self.variables).stderr.decode())
         results = list(self.folder.glob("result.*"))
         for path in results:
             path.unlink()

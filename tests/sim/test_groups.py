@@ -14,8 +14,9 @@ GROWN, REPLACED = 100, 103
 """Seeds in which the committee grows, and a lost key is replaced."""
 
 
-@pytest.mark.timeout(1_800)
-@pytest.mark.parametrize("lives", [20, pytest.param(1_000, marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    "lives", [20, pytest.param(1_000, marks=[pytest.mark.full, pytest.mark.timeout(1_800)])]
+)
 def test_groups_outgrow_their_founders(lives, capfd):
     assert run(["sim", "groups", "--lives", str(lives), "--start", str(GROWN), "--json"]) == 0
     report = json.loads(capfd.readouterr().out)

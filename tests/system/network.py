@@ -108,7 +108,7 @@ def econode(
         return Done(code, out.read(), err.read())
 
 
-def run_forked(
+def run_warm(
     words: Sequence[object], cwd: Path, variables: Mapping[str, str], s_max: float = 120.0
 ) -> subprocess.CompletedProcess[bytes]:
     """`econode WORDS` with exactly these variables, and an empty pipe as its input. It spares the

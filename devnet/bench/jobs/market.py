@@ -25,14 +25,11 @@ LIAR, MEDIOCRE, TURNCOAT, GOOD = SELLERS = "liar", "mediocre", "turncoat", "good
 LIAR_PRICE, LIAR_PRICE_LOW, GOOD_PRICE = 6, 1, 12
 SEEDS_FULL = 5
 ORDERS = 500
-FEW_ORDERS = 100
-"""The orders of a small run's controls, and of its trial by tasks, which are slower than calls."""
 LATER_ORDERS = 200
 """The orders of a later buyer, and those for each specialist's capability."""
 CONFIRMING_ORDERS = 20
 """The orders that confirm the yardstick in a small run. A full one confirms it with all ORDERS."""
 COST_RATIO_MAX = 1.05
-"""Over ORDERS. Finding the good seller costs as much in a shorter run, which may lose as much."""
 LIAR_SHARE_MAX = 0.1
 GOSSIP_RATIO_MAX = 0.5
 SPECIALIST_SHARE_MIN = 0.9
@@ -47,18 +44,12 @@ class _Trial:
     way: Way
     liar_price: int
     has_verdicts: bool = True
-    orders: int = ORDERS
-
-    @property
-    def cost_ratio_max(self) -> float:
-        return 1 + (COST_RATIO_MAX - 1) * ORDERS / self.orders
 
     @property
     def label(self) -> str:
         return f"{self.way}, liar at {self.liar_price}" + ", control" * (not self.has_verdicts)
 
-    def make_offers(self, seed: int, suffix: str = "", turn: int | None = None) -> Offers:
-        turn = self.orders // 2 if turn is None else turn
+    def make_offers(self, seed: int, suffix: str = "", turn: int = ORDERS // 2) -> Offers:
         suffix = suffix if self.has_verdicts else "-control"
         name = f"digit-{self.way}-{self.liar_price}-{seed}{suffix}"
         terms = {
@@ -83,9 +74,8 @@ def run_market(full: bool, directory: Path | None, progress: Progress) -> Iterat
     seeds = range(SEEDS_FULL if full else 1)
     ways: Sequence[Way] = ("calls", "tasks") if full else ("calls",)
     trials = [_Trial(way, price) for way in ways for price in (LIAR_PRICE, LIAR_PRICE_LOW)]
-    controlled = ORDERS if full else FEW_ORDERS
-    trials += [replace(trial, has_verdicts=False, orders=controlled) for trial in trials]
-    trials += [] if full else [_Trial("tasks", LIAR_PRICE, orders=FEW_ORDERS)]
+    trials += [replace(trial, has_verdicts=False) for trial in trials]
+    trials += [] if full else [_Trial("tasks", LIAR_PRICE)]
     newcomers = [_name_newcomer(way, seed) for way in ways for seed in seeds]
     progress("market: econode up, and econode join for four sellers")
     with (
@@ -94,7 +84,7 @@ def run_market(full: bool, directory: Path | None, progress: Progress) -> Iterat
     ):
         network.open()
         for trial in trials:
-            progress(f"market, {trial.label}: {len(seeds)} x {trial.orders} orders")
+            progress(f"market, {trial.label}: {len(seeds)} x {ORDERS} orders")
             yield _run_trial(network, trial, seeds)
         progress("market: tasks with the best fixed `avoid`")
         yield _confirm_yardstick(network, ORDERS if full else CONFIRMING_ORDERS)
@@ -108,7 +98,7 @@ def _run_trial(network: MarketNetwork, trial: _Trial, seeds: range) -> ScenarioP
     runs, yardsticks = [], []
     for seed in seeds:
         offers = trial.make_offers(seed)
-        questions = list_questions(seed, range(trial.orders))
+        questions = list_questions(seed, range(ORDERS))
         network.offer(FOUNDER, offers)
         runs.append(
             network.buy(FOUNDER, trial.way, offers, questions, has_verdicts=trial.has_verdicts)
@@ -120,7 +110,8 @@ def _run_trial(network: MarketNetwork, trial: _Trial, seeds: range) -> ScenarioP
     yardstick = fmean(yardsticks)
     shares = {name: fmean(run.compute_shares().get(name, 0) for run in runs) for name in SELLERS}
     faults = []
-    if trial.has_verdicts and cost > (most := trial.cost_ratio_max * yardstick):
+    if trial.has_verdicts and cost > COST_RATIO_MAX * yardstick:
+        most = COST_RATIO_MAX * yardstick
         faults.append(f"expected a good answer for at most {most:.2f} credits, got {cost:.2f}")
     if trial.has_verdicts and shares[LIAR] > LIAR_SHARE_MAX:
         faults.append(f"the liar may have {LIAR_SHARE_MAX:.0%} of the work, got {shares[LIAR]:.1%}")

@@ -179,8 +179,8 @@ def test_a_map_gives_a_liar_only_a_trial(bazaar, node, doc):
     name = f"many-{doc[0].lower()}"
     bazaar.sell("bob", name, lie, 1, doc=doc, jobs=4)
     bazaar.sell("cy", name, bytes.upper, 6, jobs=4)
-    outcomes = [done.outcome for done in node.map(name, ["a"] * 50, accept=is_true)]
-    assert len(outcomes) == 50
+    outcomes = [done.outcome for done in node.map(name, ["a"] * 150, accept=is_true)]
+    assert len(outcomes) == 150
     assert 0 < sum(isinstance(each, econode.NotAccepted) for each in outcomes) <= 10
     assert bazaar.read_counts(name)["cy"] == (outcomes.count(b"A"), 0)
 

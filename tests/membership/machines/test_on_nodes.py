@@ -14,7 +14,7 @@ from devnet.processes import stop_all
 from node.problem import Problem
 from protocols.membership.invitation import read_line, write_line
 from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.system.network import run_forked
+from tests.system.network import run_warm
 from tests.system.page_steps import make_address
 
 pytestmark = pytest.mark.timeout(900)
@@ -79,7 +79,7 @@ class House(Lab):
             "PATH": f"{environment}/bin:{os.defpath}",
         }
         words = ["exec", "-y", "--each", "*.txt", "--", "sh", "-c", "sleep 3; cat $0", "{}"]
-        done = run_forked(words, project, variables, s_max=180)
+        done = run_warm(words, project, variables, s_max=180)
         assert done.returncode == 0, done.stderr.decode()
         assert done.stdout.decode().count(project.name) == 20
         job = self.ask(name, "/v1/jobs")["jobs"][0]
