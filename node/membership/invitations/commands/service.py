@@ -134,7 +134,11 @@ def _stop(home: Home, *, drains: bool, is_confirmed: bool) -> bool:
             drain_queue(client)
         else:
             confirm_stop(client, is_confirmed=is_confirmed)
-        client.shutdown()
+        try:
+            client.shutdown()
+        except Problem as problem:  # a busy node may end before it answers; its lock tells
+            if problem.type != "not-running":
+                raise
     deadline = time.monotonic() + _STOP_SECONDS_MAX
     while not is_free(home, deadline):
         pass
