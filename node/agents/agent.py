@@ -83,8 +83,8 @@ _ROUTINE_FACTS = PAYMENTS | {
 """Facts that give the agent work only if they change its duties."""
 _duty_key = attrgetter("kind", "task", "round", "phase", "deadline_ms", "beat_ms", "key", "output")
 STOPPED = RunFailure("unreachable")
-"""The failure that a stopping node reports for its runs. With this reason the committee may award
-the task to the same agent again.
+"""The failure that a node reports for its runs while it stops or starts. With this reason the
+committee may award the task to the same agent again.
 """
 RUNS_MAX = 64
 """The most runs that are under way or wait for a worker process. Further duties are left until a
@@ -220,6 +220,16 @@ class Agent(Woken):
         self._has_given_up = True
         self._news.set()
 
+    def _expects_programs(self) -> bool:
+        """Whether the node has just started, so that serving programs will soon register again."""
+        is_early = trio.current_time() < self._began_at + LEASE_SECONDS
+        return is_early and not self._offers.is_closed
+
+    def _is_awaited(self, capability: bytes) -> bool:
+        """Whether the capability's program may be about to return. To pass on its tasks or to give
+        them up now would fail them, if this is their only seller."""
+        return self._expects_programs() and self._offers.get_name(capability) is None
+
     def _submit_offer(self) -> None:
         """Submit this agent's offer at the start, on changes, and after the committee paused it."""
         is_changed = self._offers.changes != self._submitted_changes
@@ -242,14 +252,8 @@ class Agent(Woken):
             return
         if any(isinstance(pending.body, Offer) for pending in self._place.account.get_pending()):
             return  # while the committee is off, offers would pile up, each with its fee
-        is_early = trio.current_time() < self._began_at + LEASE_SECONDS
-        if (
-            is_early
-            and not self._offers.is_closed
-            and offered is not None
-            and set(wanted) < set(offered)
-        ):
-            return  # after a restart, serving programs will soon register the rest again
+        if self._expects_programs() and offered is not None and set(wanted) < set(offered):
+            return
         if state.get_standing_bond(me) < state.parameters.bond_min:
             return  # the offer would be rejected, and still cost a fee
         if state.stake.get(me, "free") < max(1, state.parameters.operation_fee):
@@ -332,6 +336,8 @@ class Agent(Woken):
                 node.blobs.store, self._planner, duty, blobs
             ):
                 return recovered, False
+        if self._is_awaited(duty.capability):
+            return STOPPED, True
         holders = [key for key in self._place.committee.members if key != node.key.public]
         try:
             blob = await node.blobs.fetch(duty.input, duty.input_bytes, holders)
@@ -395,7 +401,8 @@ class Agent(Woken):
         invitations = books.list_invitations(me)
         capabilities = {task.capability for task in invitations}
         loads = {id_: self._node.executor.get_load(id_) for id_ in capabilities}
-        bids, undecided = self._own_bids.decided, self._own_bids.undecided
+        awaited = {(x.id, x.round) for x in invitations if self._is_awaited(x.capability)}
+        bids, undecided = self._own_bids.decided, self._own_bids.undecided | awaited
         findings = replace(self._finder.get_findings(), bids=bids, undecided=undecided)
         if self._has_given_up:
             unjudged = list_judging(place.chain.state, me, findings)

@@ -1,4 +1,4 @@
-"""An agent that starts again while verifiers check goes on with what it has sealed."""
+"""An agent that starts again goes on with what it has sealed, and waits for its programs."""
 
 import hashlib
 from types import SimpleNamespace
@@ -9,12 +9,14 @@ import trio.testing
 
 from crdt import facts
 from node.agents.agent import Agent
-from node.agents.capabilities import SoldCapabilities
+from node.agents.capabilities import LEASE_SECONDS, SoldCapabilities
 from node.agents.work.executor import CallLimits, CapabilityExecutor, FailedRun, FailureReason
 from node.home.config import Config
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from protocols.agents.findings import HeldOutput, InputRejection
+from protocols.agents.findings import HeldOutput, InputRejection, RunFailure
+from protocols.ledger.operations.operation import CommitBids
+from tests.agents.test_silent_auctions import start_member
 from tests.ledger.rules.town import Town
 
 RIGHT = HeldOutput(hashlib.sha256(b"right").digest(), 5)
@@ -129,3 +131,31 @@ async def test_a_lost_result_is_computed_while_verifiers_check_and_once_more_whe
         assert winner.runs == 2
     winner.gives = b"right"
     assert await winner.finish(second)
+
+
+@pytest.mark.parametrize(("back_s", "runs_by_s"), [(1, 2), (None, 2 * LEASE_SECONDS)])
+async def test_a_won_task_waits_briefly_for_its_program(
+    tmp_path, nursery, autojump_clock, back_s, runs_by_s
+):
+    winner = Winner(tmp_path, RIGHT)
+    winner.gives, agent = ABSENT, winner.start()
+    agent._began_at = trio.current_time()
+    agent._start_work(nursery)
+    await trio.sleep(back_s or LEASE_SECONDS)
+    assert (winner.runs, agent._outcomes) == (0, {})
+    if back_s:
+        agent._offers.get_name = lambda _: "back"
+    await trio.sleep_until(agent._began_at + runs_by_s)
+    assert (winner.runs, list(agent._outcomes.values())) == (1, [RunFailure("refused")])
+
+
+async def test_it_passes_only_once_its_program_had_time_to_return(
+    tmp_path, nursery, autojump_clock
+):
+    town = Town()
+    town.submit()
+    sent = start_member(town, nursery, tmp_path, "m1")
+    await trio.sleep(0.9 * LEASE_SECONDS)
+    assert sent == []
+    await trio.sleep(0.2 * LEASE_SECONDS)
+    assert CommitBids in map(type, sent)

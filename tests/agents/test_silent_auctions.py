@@ -13,9 +13,9 @@ from protocols.ledger.operations.operation import Inventory
 from tests.ledger.rules.town import Town
 
 
-def start_member(town, nursery, tmp_path):
+def start_member(town, nursery, tmp_path, name="m4"):
     """Start the agent of a member that sells nothing; returns the operations that it submits."""
-    key, sent = town.keys["m4"], []
+    key, sent = town.keys[name], []
     node = SimpleNamespace(
         key=SimpleNamespace(public=key, seed=b""),
         config=Config(),
