@@ -83,8 +83,8 @@ _ROUTINE_FACTS = PAYMENTS | {
 """Facts that give the agent work only if they change its duties."""
 _duty_key = attrgetter("kind", "task", "round", "phase", "deadline_ms", "beat_ms", "key", "output")
 STOPPED = RunFailure("unreachable")
-"""The failure that a node reports for its runs while it stops or starts. With this reason the
-committee may award the task to the same agent again.
+"""The failure that a stopping node reports for its runs. With this reason the committee may award
+the task to the same agent again.
 """
 RUNS_MAX = 64
 """The most runs that are under way or wait for a worker process. Further duties are left until a
@@ -98,6 +98,7 @@ and up to QUICK_RUNS_SECONDS in all.
 """
 _DISCOVERY_SECONDS = 20.0
 """How long the first offer waits while the node still discovers capabilities to add to it."""
+_AWAIT_POLL_SECONDS = 0.1
 OFFER_PAUSE_SECONDS = 5.0
 """The least time between two offers, even after the committee has paused this agent.
 
@@ -144,6 +145,7 @@ class Agent(Woken):
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
         self._has_given_up = False
+        self._postponed: set[tuple[bytes, int]] = set()
         self._seen: object = None
         """The value of `_snapshot_work` after the last pass of `run`. None during a pass, or while
         the node is behind the committee.
@@ -186,11 +188,12 @@ class Agent(Woken):
         self._news.set()
         async with trio.open_nursery() as nursery:
             while True:
-                wait_s = self._silent_auctions.get_wait_s(OFFER_PAUSE_SECONDS)
+                longest_s = _AWAIT_POLL_SECONDS if self._postponed else OFFER_PAUSE_SECONDS
+                wait_s = self._silent_auctions.get_wait_s(longest_s)
                 with trio.move_on_after(self._finder.get_wait_s(wait_s)):
                     await self._news.wait()
                 self._news = trio.Event()
-                self._seen = None
+                self._seen, self._postponed = None, set()
                 if self._planner.resources is not self._offers.resources:
                     self._planner = replace(self._planner, resources=self._offers.resources)
                     self._checker.planner = self._planner
@@ -202,7 +205,8 @@ class Agent(Woken):
                     self._submit_offer()
                     self._finder.start(nursery, self._outcomes)
                     self._checker.start(nursery, STOPPED if self._has_given_up else None)
-                    self._own_bids.start(nursery, self._may_bid)
+                    self._postponed = self._list_postponed_bids()
+                    self._own_bids.start(nursery, self._may_bid, self._postponed)
                     self._submit_planned()
                     self._seen = self._snapshot_work()
                 elif is_close_behind(self._place):
@@ -228,7 +232,23 @@ class Agent(Woken):
     def _is_awaited(self, capability: bytes) -> bool:
         """Whether the capability's program may be about to return. To pass on its tasks or to give
         them up now would fail them, if this is their only seller."""
-        return self._expects_programs() and self._offers.get_name(capability) is None
+        return self._expects_programs() and not self._offers.is_priced(capability)
+
+    def _list_postponed_bids(self) -> set[tuple[bytes, int]]:
+        """The tasks and rounds whose bids wait for a program.
+
+        They wait for at most half of their phase, since a silent seller is paused.
+        """
+        if not self._expects_programs():
+            return set()
+        books = self._place.chain.state.books
+        return {
+            (task.id, task.round)
+            for task in books.list_invitations(self._node.key.public)
+            if self._is_awaited(task.capability)
+            and task.stage_deadline_ms - self._place.estimate_agreed_ms()
+            > books.get_parameters(task).bid_phase_ms / 2
+        }
 
     def _submit_offer(self) -> None:
         """Submit this agent's offer at the start, on changes, and after the committee paused it."""
@@ -336,8 +356,8 @@ class Agent(Woken):
                 node.blobs.store, self._planner, duty, blobs
             ):
                 return recovered, False
-        if self._is_awaited(duty.capability):
-            return STOPPED, True
+        while self._is_awaited(duty.capability):
+            await trio.sleep(_AWAIT_POLL_SECONDS)
         holders = [key for key in self._place.committee.members if key != node.key.public]
         try:
             blob = await node.blobs.fetch(duty.input, duty.input_bytes, holders)
@@ -401,8 +421,7 @@ class Agent(Woken):
         invitations = books.list_invitations(me)
         capabilities = {task.capability for task in invitations}
         loads = {id_: self._node.executor.get_load(id_) for id_ in capabilities}
-        awaited = {(x.id, x.round) for x in invitations if self._is_awaited(x.capability)}
-        bids, undecided = self._own_bids.decided, self._own_bids.undecided | awaited
+        bids, undecided = self._own_bids.decided, self._own_bids.undecided | self._postponed
         findings = replace(self._finder.get_findings(), bids=bids, undecided=undecided)
         if self._has_given_up:
             unjudged = list_judging(place.chain.state, me, findings)

@@ -237,6 +237,11 @@ class SoldCapabilities:
         spec = self._specs.get(capability)
         return None if spec is None else spec.name
 
+    def is_priced(self, capability: bytes) -> bool:
+        """Whether the capability is registered, and any code that prices it has been asked once."""
+        pricer = self.pricers.get(capability)
+        return capability in self._specs and (pricer is None or pricer.is_ready)
+
     def serves(self, capability: bytes, buyer: bytes) -> bool:
         """Whether this node is willing to run this capability or judge for `buyer`.
 

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from econode.agents.pricing import BY_PROGRAM
 from node.agents.capabilities import LATE_SECONDS_MAX, LEASE_SECONDS, LOOK_SECONDS, SoldCapabilities
 from node.agents.work.executor import CallLimits, CapabilityExecutor
 from node.home.config import CapabilityConfig, Config
@@ -189,3 +190,11 @@ async def test_the_capabilities_of_the_config_stay(tmp_path):
     offers = SoldCapabilities(config, executor, ME, list)
     assert offers.list_away() == set(offers.costs)  # this executor does not know it
     assert len(offers.costs) == len(offers.judges) == 1
+
+
+async def test_a_loan_that_its_program_prices_is_priced_after_the_first_answer(offers):
+    loan = offers.lend(make_item(strategy=BY_PROGRAM), 1)
+    assert not offers.is_priced(loan.spec.id)
+    offers.pricers[loan.spec.id].is_ready = True
+    assert offers.is_priced(loan.spec.id)
+    assert not offers.is_priced(b"unknown")

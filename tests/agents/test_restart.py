@@ -133,29 +133,24 @@ async def test_a_lost_result_is_computed_while_verifiers_check_and_once_more_whe
     assert await winner.finish(second)
 
 
-@pytest.mark.parametrize(("back_s", "runs_by_s"), [(1, 2), (None, 2 * LEASE_SECONDS)])
-async def test_a_won_task_waits_briefly_for_its_program(
-    tmp_path, nursery, autojump_clock, back_s, runs_by_s
-):
+@pytest.mark.parametrize("back_s", [1, 3.6, None])
+async def test_a_won_task_waits_briefly_for_its_program(tmp_path, nursery, autojump_clock, back_s):
     winner = Winner(tmp_path, RIGHT)
     winner.gives, agent = ABSENT, winner.start()
     agent._began_at = trio.current_time()
+    agent._offers.is_priced = lambda _: back_s and trio.current_time() > agent._began_at + back_s
     agent._start_work(nursery)
-    await trio.sleep(back_s or LEASE_SECONDS)
+    await trio.sleep((back_s or LEASE_SECONDS) - 0.2)
     assert (winner.runs, agent._outcomes) == (0, {})
-    if back_s:
-        agent._offers.get_name = lambda _: "back"
-    await trio.sleep_until(agent._began_at + runs_by_s)
+    await trio.sleep(0.4)
     assert (winner.runs, list(agent._outcomes.values())) == (1, [RunFailure("refused")])
 
 
-async def test_it_passes_only_once_its_program_had_time_to_return(
-    tmp_path, nursery, autojump_clock
-):
+async def test_a_bid_waits_for_its_program_for_half_of_its_phase(tmp_path, nursery, autojump_clock):
     town = Town()
     town.submit()
     sent = start_member(town, nursery, tmp_path, "m1")
-    await trio.sleep(0.9 * LEASE_SECONDS)
-    assert sent == []
-    await trio.sleep(0.2 * LEASE_SECONDS)
+    await trio.sleep(0.4 * town.state.parameters.bid_phase_ms / 1_000)
+    assert CommitBids not in map(type, sent)
+    await trio.sleep(0.2 * town.state.parameters.bid_phase_ms / 1_000)
     assert CommitBids in map(type, sent)

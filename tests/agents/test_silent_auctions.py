@@ -15,7 +15,7 @@ from tests.ledger.rules.town import Town
 
 def start_member(town, nursery, tmp_path, name="m4"):
     """Start the agent of a member that sells nothing; returns the operations that it submits."""
-    key, sent = town.keys[name], []
+    key, sent, began_s = town.keys[name], [], trio.current_time()
     node = SimpleNamespace(
         key=SimpleNamespace(public=key, seed=b""),
         config=Config(),
@@ -29,6 +29,7 @@ def start_member(town, nursery, tmp_path, name="m4"):
         chain=SimpleNamespace(state=town.state, get_position=lambda: town.state.position),
         seat=SimpleNamespace(core=core, catch_up=SimpleNamespace(is_behind=lambda: False)),
         account=Account(sent),
+        estimate_agreed_ms=lambda: town.state.time_ms + 1_000 * (trio.current_time() - began_s),
     )
     nursery.start_soon(
         Agent(place, SoldCapabilities(node.config, node.executor, key, list), print).run

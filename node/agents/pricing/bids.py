@@ -1,6 +1,6 @@
 """The bids that the owner's code decides for one committee's tasks."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
 
 import trio
@@ -35,7 +35,12 @@ class OwnBids:
         self.undecided: set[tuple[bytes, int]] = set()
         """The tasks and rounds for which the owner's code is being asked."""
 
-    def start(self, nursery: trio.Nursery, is_wanted: Callable[[Duty], bool]) -> None:
+    def start(
+        self,
+        nursery: trio.Nursery,
+        is_wanted: Callable[[Duty], bool],
+        postponed: Container[tuple[bytes, int]],
+    ) -> None:
         """Begin to decide the bids that are due. The agent passes on those that are not wanted."""
         if not (self._pricers or self.decided):
             return
@@ -48,6 +53,8 @@ class OwnBids:
             key = (duty.task, duty.round)
             pricer = self._pricers.get(duty.capability)
             if duty.kind != "bid" or not pricer or key in self.decided or key in self.undecided:
+                continue
+            if key in postponed:
                 continue
             # The other half of the time is for ordering the bid: a silent seller is paused.
             left_s = (duty.deadline_ms - self._place.estimate_agreed_ms()) / 1_000 / 2
