@@ -210,7 +210,7 @@ def test_a_killed_node_loses_no_credit_and_charges_nothing_twice(lab, node, vict
         return sum(tab["calls"] for tab in client.tabs()["tabs"])
 
     start, paid_before = read_position(node), count_calls(node)
-    tasks, calls, unsold, has_returned = [], [], [], threading.Event()
+    tasks, calls, has_returned = [], [], threading.Event()
 
     def repeat(hire, results):
         while not has_returned.is_set():
@@ -221,10 +221,6 @@ def test_a_killed_node_loses_no_credit_and_charges_nothing_twice(lab, node, vict
                 if refused.type != "no-seller":
                     raise
                 has_returned.wait(0.1)
-            except econode.TaskFailed as failed:  # the seller's program came back too late
-                if failed.code != "no-bid":
-                    raise
-                unsold.append(failed.task)
 
     with ThreadPoolExecutor(24) as pool:
         try:
@@ -239,10 +235,8 @@ def test_a_killed_node_loses_no_credit_and_charges_nothing_twice(lab, node, vict
             has_returned.set()
     assert [loop.result() for loop in loops] == [None] * 24
     assert all(tasks + calls)
-    assert sum(map(len, list_facts(node, start, "task_opened"))) == len(tasks) + len(unsold)
-    # A round that the kill has cut short is settled too, without pay.
-    paid = [x["task"] for each in list_facts(node, start, "settled") for x in each if x["price"]]
-    assert len(paid) == len(set(paid) - set(unsold)) == len(tasks)
+    for kind in ("task_opened", "settled"):
+        assert sum(map(len, list_facts(node, start, kind))) == len(tasks)
     # A node that is killed between a call's payment and its response cannot repeat that response.
     in_flight = 16 if victim == "ann" else 0
     assert count_calls(node) - paid_before <= len(calls) + in_flight
